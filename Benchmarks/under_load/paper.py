@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import argparse
 import asyncio
+import collections
 import concurrent.futures
 import contextlib
 import dataclasses
@@ -41,7 +42,8 @@ def figures(run: Run) -> Figures:
     answers = run.answers["paper"]
     waits = [answer.ended_at - answer.asked_at for answer in answers if answer.ended_at]
     return {"requests": len(answers), "answered": len(waits), "medianSeconds": round(statistics.median(waits), 1),
-            "perSecond": round(len(waits) / (time.monotonic() - run.began_at), 2)}
+            "perSecond": round(len(waits) / (time.monotonic() - run.began_at), 2),
+            "failed": collections.Counter(answer.failure for answer in answers if answer.failure)}
 
 
 async def at_rate(per_second: float, run: Run) -> Figures:

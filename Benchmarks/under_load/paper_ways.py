@@ -38,7 +38,9 @@ def start_sites(setup: Setup, model: dict[str, object], endpoint: dict[str, obje
 def as_tasks(setup: Setup) -> int:
     [port] = setup.server_ports
     backend = {"kind": "globusCompute", "endpoint": ENDPOINT, "server": {"url": url(port)}}
-    return api_port(start_sites(setup, {"id": "m", "backend": backend}, {"workers": TASK_WORKERS}).entry)
+    # A version manager's python3 is a script, which would take longer than the task.
+    endpoint = {"workers": TASK_WORKERS, "python": os.path.realpath(sys.executable)}
+    return api_port(start_sites(setup, {"id": "m", "backend": backend}, endpoint).entry)
 
 
 def as_jobs(setup: Setup) -> int:
