@@ -152,7 +152,7 @@ package struct ModelLoads: Equatable {
     package var slots = 0
     package var running = 0
     package var waiting = 0
-    /// That of the longest queue.
+    /// Why requests wait in the longest of the queues.
     package var waitCause: String?
 
     package init(_ models: [TopologyResponse.Model]) {

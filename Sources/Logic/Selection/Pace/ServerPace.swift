@@ -171,7 +171,10 @@ public struct ServerPace: Sendable {
         let expected = seconds * readingSpeed
         let tokens = ticket.tokensAhead + ticket.request.tokens
         let mayBeCached = !ticket.request.isCompared && tokens > expected
-        if tokens >= Self.minSampleTokens, !mayBeCached { return reading.add(tokens: tokens, seconds: seconds) }
+        if tokens >= Self.minSampleTokens, !mayBeCached {
+            reading.add(tokens: tokens, seconds: seconds)
+            return
+        }
         // If the server is much slower than assumed, the prompts before this one only seemed to be read.
         let maxTokens = ticket.maxTokensAhead + ticket.request.tokens
         if maxTokens >= Self.minSampleTokens, maxTokens < expected { reading.add(tokens: maxTokens, seconds: seconds) }
@@ -179,7 +182,10 @@ public struct ServerPace: Sendable {
 
     private mutating func learnDelay(_ seconds: Double, wasAlone: Bool) {
         let sample = min(seconds, Self.maxDelaySeconds)
-        guard let known = delaySeconds, sample > known else { return delaySeconds = sample }
+        guard let known = delaySeconds, sample > known else {
+            delaySeconds = sample
+            return
+        }
         if wasAlone { delaySeconds = known + (sample - known) * Self.delayWeight }
     }
 
