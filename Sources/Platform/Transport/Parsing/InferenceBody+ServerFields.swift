@@ -15,6 +15,9 @@ extension InferenceBody {
             throw JSONSyntaxError(refusing: name, reason, at: key.lowerBound)
         case .refused, .removed: try remove(withComma(key.lowerBound - 1..<value.upperBound, walker), name)
         case .container: try ContainerCheck.check(value, in: bytes, field: name, offset: key.lowerBound)
+        case .extensions:
+            try ContainerCheck.check(value, in: bytes, field: name, offset: key.lowerBound)
+            try removeSteeringMembers(of: value, named: name, walker)
         case .parts:
             guard memchr(walker.pointer + value.lowerBound, Int32(UInt8(ascii: "{")), value.count) != nil else { return }
             try MediaCheck.check(value, walker, field: name)
@@ -36,12 +39,22 @@ extension InferenceBody {
         switch rule {
         case .refused(let reason) where !value.isEmpty && !Self.isEmpty(value, in: bytes):
             throw JSONSyntaxError(refusing: name, reason, at: part.lowerBound)
-        case .refused, .removed: try remove(part, name)
+        case .refused, .removed, .extensions: try remove(part, name)
         case .container: try ContainerCheck.check(text: Array(bytes[value]), field: name, offset: part.lowerBound)
         case .formMedia where ServerFields.namesFile(String(decoding: bytes[value], as: UTF8.self), at: .media):
             throw JSONSyntaxError(refusing: name, MediaCheck.reason, at: part.lowerBound)
         case .formMedia, .parts: break
         }
+    }
+
+    private mutating func removeSteeringMembers(of value: Range<Int>, named name: String, _ walker: JSONWalker)
+        throws(JSONSyntaxError)
+    {
+        guard JSONKind(firstByte: walker.pointer[value.lowerBound]) == .object else { return }
+        var steering = SteeringMembers(walker: walker)
+        try JSONScanner.object(
+            UnsafeRawBufferPointer(start: walker.pointer, count: walker.end), in: value, visitor: &steering)
+        for member in steering.members { try remove(withComma(member, walker), name) }
     }
 
     /// Whether a value is one that clients send for a field that they do not use.
@@ -70,6 +83,20 @@ extension InferenceBody {
         after.skipSpace()
         let hasComma = after.at < after.end && after.pointer[after.at] == UInt8(ascii: ",")
         return hasComma ? member.lowerBound..<after.at + 1 : member
+    }
+}
+
+/// Finds the members that `ServerFields.steeringExtensions` names.
+private struct SteeringMembers: JSONFieldVisitor {
+    let walker: JSONWalker
+    var members: [Range<Int>] = []
+
+    mutating func field(key: Range<Int>, value: Range<Int>, kind: JSONKind) {
+        // One more than can be removed is enough to refuse the body.
+        guard members.count <= InferenceBody.maxRemovals else { return }
+        if ServerFields.steeringExtensions.contains(walker.foldedText(of: key)) {
+            members.append(key.lowerBound - 1..<value.upperBound)
+        }
     }
 }
 

@@ -1,4 +1,4 @@
-/// The request fields and headers with which a client of vLLM, SGLang, llama.cpp or Ollama could get around a node's rules.
+/// The request fields and headers with which a client of vLLM, SGLang, llama.cpp, Ollama or a cluster's router could get around a node's rules.
 ///
 /// They apply whatever the server is, because a node does not always know that. `docs/reference/server-fields.md` has the same table.
 public enum ServerFields {
@@ -9,6 +9,8 @@ public enum ServerFields {
         case refused(reason: String)
         /// The server reads further fields from this object, or from JSON in this string.
         case container
+        /// A container from which the members in `steeringExtensions` are removed.
+        case extensions
         /// The field may have content parts, like `messages`.
         case parts
         /// The form field is the address of an image.
@@ -26,13 +28,15 @@ public enum ServerFields {
         ),
         (
             .refused(reason: "makes the server connect to another machine; omit it"),
-            ["bootstrap_host", "ec_transfer_params", "kv_transfer_params", "supernode_peer"]
+            ["bootstrap_host", "ec_transfer_params", "kv_transfer_params", "metadata_upload", "supernode_peer"]
         ),
         (.refused(reason: "makes the server write a file; omit it"), ["perf_dump_path"]),
         (
             .refused(reason: "continues a session that the server shares between users; send the whole conversation"),
             ["session_params"]
         ),
+        (.refused(reason: "replaces the prompt with one that the node has not seen; omit it"), ["token_data"]),
+        (.extensions, ["nvext"]),
         // The place in the server's queue, and the slot or worker whose cache is overwritten.
         (.removed, ["priority", "id_slot", "data_parallel_rank", "routed_dp_rank", "disagg_prefill_dp_rank"]),
         // Names that all users of a server share.
@@ -53,6 +57,12 @@ public enum ServerFields {
         (.formMedia, ["url", "url[]"]),
     ]
 
+    /// The members of Dynamo's `nvext` that pick a worker, reveal one, jump its queue or replace the node's salt.
+    static let steeringExtensions: Set = [
+        "agent_hints", "annotations", "backend_instance_id", "cache_salt", "decode_worker_id", "dp_rank", "extra_fields",
+        "prefill_dp_rank", "prefill_worker_id", "request_timestamp_ms", "router", "routing_constraints",
+    ]
+
     /// The rule of each top-level field that has one.
     static let rules = Dictionary(groups.flatMap { group in group.names.map { ($0, group.rule) } }) { first, _ in first }
 
@@ -62,7 +72,7 @@ public enum ServerFields {
             switch group.rule {
             case .removed: ("removed", group.names)
             case .refused: ("refused", group.names)
-            case .container: ("containers", group.names)
+            case .container, .extensions: ("containers", group.names)
             case .parts: ("parts", group.names + ["messages", "input"])
             case .formMedia: nil
             }
@@ -158,12 +168,23 @@ public enum ServerFields {
 
     // MARK: Headers
 
-    /// Whether a header sets a priority, a session or another machine's address at a server.
+    private static let removedHeaders: [StaticString] = [
+        // vLLM, SGLang and llama.cpp.
+        "x-vllm-priority", "x-session-id", "x-data-parallel-rank", "x-sgl-supernode-peer", "x-conversation-id",
+        // Dynamo. Its tenant replaces the node's salt.
+        "x-worker-instance-id", "x-prefill-instance-id", "x-dp-rank", "x-prefill-dp-rank", "x-tenant-id",
+        // llm-d.
+        "x-prefiller-host-port", "x-data-parallel-host-port",
+    ]
+    private static let removedHeaderPrefixes: [StaticString] = [
+        "x-override-", "x-smg-", "x-dynamo-", "x-llm-d-", "x-gateway-destination-", "x-gateway-inference-",
+        "x-gateway-model-",
+    ]
+
+    /// Whether a header sets a priority, a session, a worker or another machine's address at a server.
     public static func isRemoved(header name: UnsafeRawBufferPointer) -> Bool {
         guard beginsFolded(name, "x-") else { return false }
-        // The first two are vLLM's, the last is llama.cpp's, and the others are SGLang's.
-        return equalsFolded(name, "x-vllm-priority") || equalsFolded(name, "x-session-id")
-            || beginsFolded(name, "x-override-") || equalsFolded(name, "x-sgl-supernode-peer")
-            || equalsFolded(name, "x-smg-routing-key") || equalsFolded(name, "x-conversation-id")
+        return removedHeaders.contains { equalsFolded(name, $0) }
+            || removedHeaderPrefixes.contains { beginsFolded(name, $0) }
     }
 }

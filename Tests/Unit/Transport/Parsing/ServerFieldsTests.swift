@@ -64,10 +64,19 @@ private func form(_ parts: (name: String, value: String)...) -> String {
             switch rule {
             case .removed: #expect(found == #"{"model":"m"}"#)
             case .refused, .parts: #expect(found == "refused \(name)")
-            case .container: #expect(found == "refused \(name).lora")
+            case .container, .extensions: #expect(found == "refused \(name).lora")
             case .formMedia: #expect(outcome(form((name, "/a.png")), isForm: true) == "refused \(name)")
             }
         }
+    }
+
+    @Test(arguments: [
+        (#"{"dp_rank":1}"#, "{}"), (#"{"dp_rank":1,"cache_salt":"a"}"#, "{}"),
+        (#"{"dp_rank":1,"greed_sampling":true,"extra_fields":["worker_id"]}"#, #"{"greed_sampling":true}"#),
+        (#"{"guided_json":{"dp_rank":1},"cache_s\u0061lt":"a"}"#, #"{"guided_json":{"dp_rank":1}}"#), ("null", "null"),
+    ])
+    func extensionsLoseOnlyWhatSteersACluster(_ sent: String, _ passed: String) {
+        #expect(outcome(#"{"model":"m","nvext":\#(sent)}"#) == #"{"model":"m","nvext":\#(passed)}"#)
     }
 
     static let mediaParts = [
