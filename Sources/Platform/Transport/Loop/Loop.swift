@@ -54,6 +54,10 @@ public final class Loop: SerialExecutor, TaskExecutor, @unchecked Sendable {
 
     /// Monotonic nanoseconds as of the last wake.
     public private(set) var now: UInt64
+    /// When it last found that it had stood still, for example because its process got no processor time. 0 if it never has.
+    public private(set) var stalledUntil: UInt64 = 0
+    /// A timer that fires this late shows a stall, in nanoseconds.
+    private static let stallNanoseconds: UInt64 = 400_000_000
     /// Maximum jobs run between two polls of the descriptors, so that neither starves the other.
     private static let maxJobsPerIteration = 512
     /// Maximum number of streams whose output waits for other jobs.
@@ -233,7 +237,8 @@ public final class Loop: SerialExecutor, TaskExecutor, @unchecked Sendable {
     }
 
     private func fireTimers() {
-        wheel.advance(to: now, due: &due)
+        let lateness = wheel.advance(to: now, due: &due)
+        if lateness > Self.stallNanoseconds { stalledUntil = now }
         guard !due.isEmpty else { return }
         for node in due { node.expired() }
         due.removeAll(keepingCapacity: true)

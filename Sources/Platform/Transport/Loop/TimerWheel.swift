@@ -82,19 +82,25 @@ struct TimerWheel: ~Copyable {
     }
 
     /// Advances the wheel and appends the expired nodes to `due`.
-    mutating func advance(to now: UInt64, due: inout [TimerNode]) {
+    ///
+    /// - Returns: by how many nanoseconds it is too late for the first occupied slot.
+    @discardableResult
+    mutating func advance(to now: UInt64, due: inout [TimerNode]) -> UInt64 {
         let target = now / Self.tick
         guard count > 0, target &- position < 1 << 40 else {
             position = max(position, target)
-            return
+            return 0
         }
         var turns = min(target &- position, UInt64(Self.slotCount))
+        var lateTurns: UInt64 = 0
         position = target &- turns
         while turns > 0 {
             turns &-= 1
             position &+= 1
+            if slots[Self.index(position)] != nil { lateTurns = max(lateTurns, turns) }
             visit(Self.index(position), now: now, due: &due)
         }
+        return lateTurns &* Self.tick
     }
 
     private mutating func visit(_ slot: Int, now: UInt64, due: inout [TimerNode]) {

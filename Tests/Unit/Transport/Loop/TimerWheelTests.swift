@@ -19,6 +19,15 @@ private let tick = TimerWheel.tick
         return found.compactMap { ($0 as? Node)?.name }
     }
 
+    @Test(arguments: [(100, 0), (160, 60)] as [(UInt64, UInt64)])
+    func aLongSleepIsLateOnlyBeyondItsFirstTimer(_ wakesAt: UInt64, _ lateTicks: UInt64) {
+        var wheel = TimerWheel(now: 0)
+        var found: [TimerNode] = []
+        wheel.arm(Node(1), at: 100 * tick - 1)
+        let lateness = wheel.advance(to: wakesAt * tick, due: &found)
+        #expect(lateness == lateTicks * tick)
+    }
+
     @Test(arguments: [1, 15, 16, 100, 511, 512, 513, 3000]) func firesOnceNeverEarlyAndATickLateAtMost(ticks: UInt64) {
         var wheel = TimerWheel(now: 0)
         let node = Node(1)
