@@ -43,6 +43,8 @@ public struct InferenceBody: Sendable {
     public internal(set) var instructions: Range<Int>?
     /// The offset where the first user message in `messages` or `input` ends; 0 if there is none.
     public internal(set) var firstTurnEnd = 0
+    /// The offsets where the first addresses of linked pictures, sounds and videos end.
+    public internal(set) var linkEnds: [Int] = []
     /// Where the generation parameters are.
     public internal(set) var parameters = ParameterRanges()
     /// The edits that cut the fields which no server gets (`ServerFields`), in order.
@@ -159,6 +161,7 @@ extension InferenceBody {
                 case .messages, .input, .prompt:
                     body.prompt = value
                     body.firstTurnEnd = walker.userMessageEnd
+                    if walker.sawLink { body.linkEnds = walker.linkEnds(in: value) }
                     walker.sawUser = false
                     walker.userMessageEnd = 0
                     if walker.mayNameFile, isScreened, field != .prompt {
@@ -424,12 +427,35 @@ extension JSONWalker {
             sawThought = true
         }
         if ServerFields.mayNameFile(self, key: key, value: value) { mayNameFile = true }
+        if isLinkKey(key), isWord(value.prefix(4), "http") { sawLink = true }
         // A file's base64 is far longer than the tokens it becomes.
         guard value.count > InferenceBody.embeddedFileBytes else { return }
         if isDataURL(value) || isWord(key, "data") || isWord(key, "file_data") {
             embeddedBytes &+= value.count &- escapeBytes
             embeddedFiles &+= 1
         }
+    }
+
+    @inline(__always)
+    private func isLinkKey(_ key: Range<Int>) -> Bool {
+        key.count == 3 ? isWord(key, "url") : key.count == 9 && isWord(key.suffix(4), "_url")
+    }
+
+    private static let maxLinks = 64
+
+    /// Finds the ends of the addresses in a value that has been validated. Few prompts have any, so this is a pass of its own.
+    @inline(never)
+    fileprivate func linkEnds(in value: Range<Int>) -> [Int] {
+        var ends: [Int] = []
+        var cursor = JSONWalker(pointer: pointer, at: value.lowerBound, end: value.upperBound)
+        var key = 0..<0
+        while ends.count < Self.maxLinks, let quote = memchr(pointer + cursor.at, 0x22, cursor.end - cursor.at) {
+            cursor.at = UnsafeRawPointer(quote) - UnsafeRawPointer(pointer)
+            guard let string = try? cursor.string() else { break }
+            if isLinkKey(key), isWord(string.prefix(4), "http") { ends.append(string.upperBound) }
+            key = string
+        }
+        return ends
     }
 
     /// Whether a string is a base64 data URL (RFC 2397), not just text that starts with `data:`.

@@ -13,6 +13,7 @@ struct JSONWalker {
     var sawImage = false
     var sawAudio = false
     var sawThought = false
+    var sawLink = false
     /// Whether a string that was inspected may name a file, or a key had escapes that could hide one.
     var mayNameFile = false
     var embeddedBytes = 0
