@@ -153,7 +153,11 @@ NO_TURN = [failure(), request(model="red", allowed_sites=["delta"]), edit("execu
 GIVEN_UP = edit("results", words=[], error="502")
 DIFFERENT_BOOKS = edit("books", 1, served={"alpha": [1, 0, 10, 4]})
 
+LATE_BESIDE_AN_IDLE_SERVER = [
+    request(began=80), add("executions", Execution("r0", "gamma", "shared", "shared-1", 70, 85, 70.2, Outcome.ANSWERED))]
+
 BROKEN = [
+    ("no_server_idles", LATE_BESIDE_AN_IDLE_SERVER),
     ("whole_or_typed_error", [request(words=words("r1", 0, 1))]),
     ("whole_or_typed_error", [request(end_marks=2)]),
     ("whole_or_typed_error", [request(error_code="upstream_lost"), BETA_IS_DOWN]),
@@ -241,6 +245,10 @@ BROKEN = [
 ]
 
 ALLOWED = {
+    "a wait while all servers are busy": [
+        request(began=80, allowed_sites=["beta"]),
+        add("executions", Execution("r0", "beta", "shared", "shared-1", 70, 100, 70.2, Outcome.ANSWERED))],
+    "a wait at a paused node": [*LATE_BESIDE_AN_IDLE_SERVER, fault(Kind.PAUSE, "alpha", began=80, ended=99)],
     "nothing goes wrong": [],
     "a stream ends with its site": [INTERRUPTED, BETA_IS_DOWN],
     "a connection ends with its node": [CUT, fault(Kind.KILL, "alpha")],

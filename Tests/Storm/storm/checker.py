@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from .history import History
-from .rules import amplification, answers, batches, findings, jobs, labels, policies, resources
+from .rules import amplification, answers, batches, findings, idling, jobs, labels, policies, resources
 from .rules.evidence import Evidence, Violation
 
 RULES = (
@@ -14,6 +14,7 @@ RULES = (
     amplification.lines_fail_by_their_own_fault, amplification.connections_match_slots,
     amplification.no_wait_at_a_hung_server,
     findings.long_refusals_have_a_finding,
+    idling.no_server_idles,
     jobs.jobs_outlast_an_empty_listing, jobs.jobs_are_neither_lost_nor_doubled, jobs.hours_are_counted_once,
     labels.labelled_data_stays_at_allowed_sites, labels.stored_data_is_visible,
     policies.data_stays_at_allowed_sites, policies.nothing_private_in_files, policies.quotas_hold,

@@ -20,6 +20,9 @@ from .node import Node
 REQUESTS_PER_SECOND = 5
 #: New requests are left out beyond this, which bounds the connections that clients can cause.
 MAX_IN_FLIGHT = 32
+#: One user sends this many requests at once, at this mean interval. They need the pool for a few seconds.
+BURST_REQUESTS = 40
+BURST_GAP_SECONDS = 30
 #: Each request for `tasks` starts a Python.
 MODEL_WEIGHTS = {"shared": 10, "pooled": 10, "single": 3, "tasks": 1, "unknown": 0.5}
 #: The mean pause of each client of a swapped model. Some pauses leave the model idle, and others keep it busy.
@@ -92,6 +95,17 @@ class Clients:
             else:
                 work.close()
             await asyncio.sleep(self.chance.expovariate(REQUESTS_PER_SECOND))
+
+    async def keep_bursting(self, until: float) -> None:
+        """One burst at a time, so that the connections stay bounded."""
+        chance = random.Random(f"bursts {self.seed}")
+        while (pause := chance.uniform(0, 2 * BURST_GAP_SECONDS)) < until - self.recorder.now():
+            await asyncio.sleep(pause)
+            user, entry = chance.choice(topology.USERS), chance.choice(topology.SITES)
+            burst = [self.new_request(user, entry, "pooled", chance.randint(2, 6)) for _ in range(BURST_REQUESTS)]
+            for request in burst:
+                request.is_stream = chance.random() < 0.5
+            await asyncio.gather(*(self.send(request, {}) for request in burst))
 
     async def keep_asking(self, offer: topology.Offer, until: float) -> None:
         """Sends one request at a time to a swapped model, so that its waits displace no other requests."""

@@ -74,6 +74,7 @@ async def blow(federation: Federation, steps: list[plan.Step], seed: int, second
                        asyncio.create_task(batches.keep_running("shared", lines=150, tokens=10))]
     swapped_clients = [asyncio.create_task(clients.keep_asking(offer, until=seconds))
                        for offer in federation.swapped_offers]
+    bursts = asyncio.create_task(clients.keep_bursting(until=seconds))
     await asyncio.gather(clients.keep_sending(until=seconds), labelled_work.keep_sending(until=seconds),
                          faults.run(steps))
 
@@ -85,7 +86,8 @@ async def blow(federation: Federation, steps: list[plan.Step], seed: int, second
     await finish(faults.followers, inspection.PATIENCE_SECONDS)
     recorder.history.recoveries = await inspection.await_service(federation, clients) + await turns
     has_recovered = recorder.history.has_recovered
-    await asyncio.gather(finish(clients.tasks + swapped_clients, inspection.PATIENCE_SECONDS if has_recovered else 0),
+    open_requests = [*clients.tasks, *swapped_clients, bursts]
+    await asyncio.gather(finish(open_requests, inspection.PATIENCE_SECONDS if has_recovered else 0),
                          finish(running_batches, BATCH_SECONDS if has_recovered else 0))
     await finish(labelled_work.tasks, 0)
 
