@@ -202,3 +202,20 @@ def test_queued_requests_move_to_a_site_that_becomes_free(stack, tmp_path, enter
     servers["slow"].opened.set()
     assert statuses([running, tied]) == [200, 200]
     assert servers["slow"].arrivals == ["running", "tied"]
+
+
+def test_a_stream_that_waits_for_a_server_of_another_node_is_refused_with_its_status(stack, tmp_path):
+    server = stack.enter_context(contextlib.closing(GatedServer()))
+    threads = stack.enter_context(concurrent.futures.ThreadPoolExecutor(4))
+    sites = PooledSites(tmp_path, {"gpu": [server.url]}, health={"intervalSeconds": 0.2, "probe": False},
+                        limits={"queueSeconds": 8})
+    gpu = stack.enter_context(sites).nodes[0]
+    stack.callback(server.opened.set)
+    entry = sites.add("gpu", "n2", timeouts={"streamKeepAliveSeconds": 3})
+    wait_for("the model is known", lambda: entry.read("/mesh/catalog")["models"], SECONDS)
+    for number in range(2):
+        threads.submit(gpu.ask, text(number, 50_000), stream=True)
+    wait_for("one waits", lambda: gauge(gpu, "waiting") == 1, SECONDS)
+    wait_for("that is known", lambda: any(model["waiting"] for site in entry.read("/mesh/load")["sites"]
+                                          for model in site["models"]), SECONDS)
+    assert entry.ask(stream=True).status_code == 503

@@ -281,6 +281,7 @@ extension NodeAPI {
         if let dialect = parsed.draft.dialect { request.dialect = dialect }
         request.key = call.caller?.key?.id
         request.project = parsed.draft.project
+        request.lengths = lengths
         meshState.indexPrompt(of: request, scan, at: routes)
         if scan.isFlexible || call.isBatchLine { request.priority = .batch }
         if let attempt = call.lineAttempt {
@@ -291,7 +292,6 @@ extension NodeAPI {
         }
         request.resumes = parsed.draft.resumes
         request.isShared = call.isShared
-        request.lengths = lengths
         if recorder.recordsUsage || meshState.quotas?.isEmpty == false { request.requestUsageEvent(scan, bytes) }
         return Prepared(
             request: request, routes: routes, tokens: TokenEstimate(scan, route, typicalOutputTokens: typicalTokens))

@@ -253,6 +253,7 @@ extension Gate.Settings {
         (reserve, weights) = (admission.reserve, admission.weights)
         mostSlots = admission.mostSlots ?? mostSlots
         mostSlotsByMemory = admission.mostSlots ?? mostSlotsByMemory
+        mostSlotsOfCluster = admission.mostSlots ?? mostSlotsOfCluster
         let allowsQueue = queueLimit > 0 && queueNanoseconds != 0
         paces = measures && allowsQueue && admission.feedback != false
         switch admission.feedback {

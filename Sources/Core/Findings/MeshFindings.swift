@@ -320,7 +320,8 @@ extension MeshFindings {
 
     private func longQueue(of model: String, _ load: ModelLoads) -> Finding? {
         if load.waiting > 0, load.running >= load.slots {
-            return .warn("model", "\(model) is full: \(load.waiting) queued", WaitCause.slots.advice)
+            let cause: WaitCause = load.waitCause == WaitCause.server.rawValue ? .server : .slots
+            return .warn("model", "\(model) is full: \(load.waiting) queued", cause.advice)
         }
         guard load.waiting > Self.maxBriefQueue, let cause = load.waitCause.flatMap(WaitCause.init),
             let advice = cause.advice

@@ -26,6 +26,8 @@ package protocol ServerProfile: Sendable {
     /// Nil if it has no route that says so without generating.
     var readiness: ReadinessRoute? { get }
     var gauges: LoadGauges { get }
+    /// Whether it spreads requests over servers of its own.
+    var isCluster: Bool { get }
     /// Adds its load, and what it says about its models on routes of its own. Every poll calls this.
     func describe(_ cards: [ModelCard], _ poll: ServerPoll, in report: inout ServerReading) async throws(TransportError)
 
@@ -62,6 +64,7 @@ extension ServerProfile {
     package func interpret(_ card: inout ModelCard) {}
     package var readiness: ReadinessRoute? { nil }
     package var gauges: LoadGauges { LoadGauges() }
+    package var isCluster: Bool { false }
 
     package func describe(_ cards: [ModelCard], _ poll: ServerPoll, in report: inout ServerReading)
         async throws(TransportError)
@@ -97,7 +100,7 @@ package enum ServerKinds {
     /// The kinds that a poll recognizes, in the order in which it tries them. A gateway is named by the configuration instead.
     static let all: [any ServerProfile] = [
         VLLM(), SGLang(), LlamaCpp(), Ollama(), LiteLLM(), TextEmbeddingsInference(), TensorRTLLM(), LMStudio(),
-        SimulatedServer(),
+        SMG(), Dynamo(), LLMD(), SimulatedServer(),
     ]
 
     private static let byName = Dictionary(

@@ -7,7 +7,8 @@ public struct WorkReport: Codable, Sendable, Equatable {
     /// The tokens that the server with the least work has yet to read, and the mean of the other servers.
     public var leastTokens: Double
     public var otherTokens: Double
-    /// One server's prompt tokens per second, and one answer's tokens per second. Nil until they are measured.
+    /// One server's prompt tokens per second, and one answer's tokens per second. Nil until they are measured, and while the
+    /// reading speed is doubted.
     public let readingSpeed: Double?
     public let writingSpeed: Double?
 

@@ -61,6 +61,8 @@ struct Verdict: Equatable {
         var takesAnySlot = true
         /// Whether a block by this node's own operator has ended the attempt.
         var isBlocked = false
+        /// Whether this node has held the attempt up, by a stall or by a lack of connections.
+        var isOwnDelay = false
         var isPastDeadline = false
         /// Past the deadline: whether the candidate was silent for longer than its own timeout.
         var wasSilent = false
@@ -91,6 +93,7 @@ struct Verdict: Equatable {
             }
         if circumstances.isLastAttempt, verdict.repeatsWork { verdict.next = .end }
         if circumstances.isBlocked, verdict.blame == .candidate { verdict.blame = .nobody }
+        if circumstances.isOwnDelay { verdict.blame = .nobody }
         return verdict
     }
 

@@ -32,6 +32,8 @@ struct AttemptJudge: Sendable {
             takesAnySlot: request.priority == .interactive && !request.history.crashes.isSuspect,
             isBlocked: request.inFlight.isBlocked, isPastDeadline: now >= request.deadline,
             isLastAttempt: request.attemptsLeftAfterFailure == 0)
+        let hasStalled = request.loop.stalledUntil > placement.startedAt
+        circumstances.isOwnDelay = request.attempt.wasCongested || hasStalled && attempt.mayBeTimeout
         if circumstances.isPastDeadline {
             circumstances.wasSilent = timer.wasSilent(
                 placement.candidate, request, startedAt: placement.startedAt,
@@ -40,7 +42,7 @@ struct AttemptJudge: Sendable {
         let verdict = Verdict.of(attempt, circumstances)
         switch verdict.blame {
         case .nobody: break
-        case .loadReport: placement.candidate.load.refused(now: now)
+        case .loadReport: placement.candidate.load.refused(now: now, startedAt: placement.startedAt)
         case .candidate: recordFailure(of: attempt, at: placement, now: now)
         }
         return verdict
@@ -58,6 +60,14 @@ struct AttemptJudge: Sendable {
         default: return
         }
         recent.attemptFailed(candidate.variant.id, at: candidate.node.siteName, reason, now: now)
+    }
+}
+
+extension Attempt {
+    /// Whether it has ended without a word from the other side.
+    fileprivate var mayBeTimeout: Bool {
+        guard case .failed(let failure) = self else { return false }
+        return failure.kind == .unreachable && failure.upstreamResponse == nil
     }
 }
 

@@ -39,8 +39,7 @@ final class Forwarder: Sendable {
         request.inFlight.setTarget(to: candidate.node)
         let hadRoom = upstream.link.isFar && candidate.load.sample().free > 0
         candidate.load.recordStart(now: request.loop.now)
-        // A request that may not queue gets a slot or is refused at once.
-        if queues { request.didQueue(in: state) } else { request.earlyHead?.didGetSlot() }
+        if queues { request.didQueue(in: state) } else { request.earlyHead?.expectsSlot(at: candidate.load) }
         var call = UpstreamCall(to: upstream, .peer(candidate, queues: queues))
         request.beginWork(at: candidate.load.work)
         defer {
@@ -130,6 +129,7 @@ final class Forwarder: Sendable {
             } catch {
                 request.cancellation.attempts.0 = nil
                 if error.code == .congested {
+                    request.attempt.wasCongested = true
                     return .ended(request.loop.now < request.deadline ? .refused(retryAfterSeconds: 1) : .failed(.deadline))
                 }
                 // The handshake was cut off or showed the wrong peer, which may be the relay node's fault.

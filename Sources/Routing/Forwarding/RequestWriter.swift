@@ -34,6 +34,7 @@ enum RequestWriter {
             connection.field("Authorization", authorization)
         }
         request.id.withBytes { connection.field("X-Request-Id", $0) }
+        if let rank = request.attempt.rank { connection.field("X-Data-Parallel-Rank", rank) }
     }
 
     /// Begins the head of a request to a node's mesh port.

@@ -40,7 +40,8 @@ extension LocalRunner {
         fields: (any ResponseSink) -> Void
     ) async -> Attempt {
         let seconds = state.choice.secondsToFinish(request.needs, at: model.gate.load.sample())
-        var wanted = ServerPool.Request(prompt: request.prompt, answerTokens: request.needs.answerTokens, seconds: seconds)
+        var wanted = ServerPool.Request(
+            for: model, prompt: request.prompt, answerTokens: request.needs.answerTokens, seconds: seconds)
         wanted.priority = request.priority
         let patience = min(request.deadline, request.loop.now &+ state.timeouts.start)
         var visit = Visit()

@@ -1,9 +1,11 @@
 import APITypes
+import Base
 import Gossip
 import LocalModels
 import Scaling
 import Selection
 import ServerProfiles
+import Synchronization
 import Transport
 
 /// Runs a request at one of this node's own models: takes a slot, adapts the request, and calls a server or submits a task.
@@ -277,8 +279,12 @@ public final class LocalRunner: Sendable {
     ) async -> Attempt {
         request.beginWork(at: request.attempt.poolWork ?? model.gate.load.work)
         request.beginPacing(at: model.gate)
+        if server.hasRanks { request.chooseRank(at: server) }
+        if request.isMultiple { server.multipleRequests.add(1, ordering: .relaxed) }
         let attempt = await forwarder.attempt(request, &call, fields: fields)
+        if request.isMultiple { server.multipleRequests.subtract(1, ordering: .relaxed) }
         request.inFlight.endWork()
+        if let rank = request.attempt.rank.take() { server.ranks.withLock { $0.end(rank) } }
         if case .answered = attempt { return attempt }
         return await crashes.review(attempt, at: server, of: model, request)
     }
@@ -291,6 +297,12 @@ public final class LocalRunner: Sendable {
 }
 
 extension InferenceRequest {
+    @inline(never)
+    fileprivate func chooseRank(at server: InferenceServer) {
+        guard let prompt else { return }
+        attempt.rank = server.ranks.withLock { $0.begin(prompt) }
+    }
+
     /// The request as a gate sees it.
     ///
     /// - Parameter entry: the entry site.

@@ -69,6 +69,8 @@ struct AttemptState {
     /// Whether a large body is sent without asking first, because the node is believed to have room.
     var sendsAtOnce = false
     var transfer: CachedTransfer?
+    /// Whether the request was not sent, because this node had too few connections.
+    var wasCongested = false
     /// Whether the node has answered that its server is down.
     var isServerDown = false
     /// Whether the node has said that the request has its slot.
@@ -86,6 +88,8 @@ struct AttemptState {
     /// The tracker of the server, if it is one of a pool.
     var poolWork: WorkTracker?
     var poolPacer: Pacer?
+    /// The data-parallel rank of the server that is to run it; nil if the server chooses.
+    var rank: Int?
     /// Whether another server of its pool is available if this one hangs.
     var hasOtherServer = false
     /// Set if none was available at first, but the request may still move to one that comes up: the servers that have failed it.
@@ -126,7 +130,8 @@ extension InferenceRequest {
     /// - Parameter isBuffered: whether the place may hold a stream back until it is complete.
     func beginWork(at tracker: @autoclosure () -> WorkTracker, isBuffered: Bool = false) {
         guard let prompt else { return }
-        let work = tracker().begin(prompt, isStream: isStream && !isBuffered, now: loop.now)
+        let answersOnceRead = isStream || !route.generatesText
+        let work = tracker().begin(prompt, isStream: answersOnceRead && !isBuffered, now: loop.now)
         // A translation says that nothing was cached if its server has not said anything.
         inFlight.beginWork(work, mayInventZero: attempt.form.route.isTranslated)
     }

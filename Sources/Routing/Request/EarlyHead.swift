@@ -1,4 +1,5 @@
 import LocalModels
+import Selection
 import Transport
 
 /// Sends the head of a stream before its first event if that is late, so that keep-alives can follow. A later failure then becomes an error event.
@@ -17,6 +18,10 @@ final class EarlyHead {
     private var isQueued = false
     /// When the request first had a slot, in monotonic nanoseconds.
     private var firstSlotAt: UInt64?
+    /// When the current attempt got its slot.
+    private var slotAt: UInt64 = 0
+    /// Set while it is unknown whether a server of another node has the request.
+    private var peerLoad: LiveLoad?
 
     /// After a failover or a queue, a server gets this long to reject the request with a status, in nanoseconds.
     private static let graceNanoseconds: UInt64 = 1_000_000_000
@@ -37,13 +42,27 @@ final class EarlyHead {
         ticker = Ticker(loop: loop, every: QueueTime.behindOthers + interval) { [unowned self] in !send() }
     }
 
+    /// Call this when another node will give the request a slot or refuse it at once. With its slot, it may still wait for a server there.
+    func expectsSlot(at load: LiveLoad) {
+        didGetSlot()
+        peerLoad = load
+    }
+
     func didGetSlot() {
+        peerLoad = nil
         guard ticker == nil || isQueued, !sink.isHeadCommitted else { return }
         isQueued = false
         let since = firstSlotAt ?? loop.now
         firstSlotAt = since
         let delay = max(interval - min(loop.now - since, interval), min(Self.graceNanoseconds, interval))
-        ticker = Ticker(loop: loop, every: delay) { [unowned self] in !send() }
+        slotAt = loop.now
+        ticker = Ticker(loop: loop, every: delay) { [unowned self] in mayBeRefusedYet || !send() }
+    }
+
+    /// Whether the request may wait in the queue of another node, and has not reached that queue's usual limit.
+    private var mayBeRefusedYet: Bool {
+        guard let peerLoad, peerLoad.sample().waiting > 0 else { return false }
+        return loop.now < slotAt &+ QueueTime.behindOthers &+ Self.graceNanoseconds
     }
 
     func attemptEnded() { ticker = nil }

@@ -24,12 +24,14 @@ public final class InferenceRequest {
     var attempt: AttemptState
     /// The range of the JSON value that holds the prompt, relative to the start of the body. Nil if unknown.
     public var promptRange: Range<Int>?
-    /// Nil unless the request generates text, and more than one server may run it.
+    /// Nil unless the request has text to read, and its model `tracksWork`.
     var prompt: PromptPrefixes?
     /// The body as the entry node received it, with its outline. Set for the routes that may be translated.
     public var outlinedBody: OutlinedBody?
     /// Whether a message has an earlier thought of the model.
     private(set) var hasThoughts = false
+    /// Whether a server may count it as several requests, one for each of its texts or choices.
+    private(set) var isMultiple = false
     /// What is cut from the received body before a server gets it.
     private(set) var removals: [BodySplice] = []
     /// What is cut from a task's body before a server gets it.
@@ -129,6 +131,7 @@ public final class InferenceRequest {
         promptRange = scan.prompt
         parameterRanges = scan.parameters
         hasThoughts = scan.hasThoughts
+        isMultiple = scan.choices > 1 || !route.generatesText || scan.kind(of: .prompt) == .array
         if !scan.removals.isEmpty { removals = scan.removals }
         form.saltRange = scan.cacheSalt
         attempt.form.saltRange = scan.cacheSalt

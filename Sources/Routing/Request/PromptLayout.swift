@@ -13,7 +13,9 @@ struct PromptLayout {
     private static let maxBillingBytes = 512
 
     /// - Parameter sharers: who shares cached prompts with this request.
-    func prefixes(model: String, sharers: String, in index: PrefixIndex) -> PromptPrefixes {
+    func prefixes(model: String, sharers: String, answer: PromptPrefixes.Answer = .unknown, in index: PrefixIndex)
+        -> PromptPrefixes
+    {
         var builder = PromptPrefixes.Builder(for: index, hasFiles: scan.hasImages || scan.hasAudio)
         builder.separate(by: model)
         builder.separate(by: sharers)
@@ -23,13 +25,24 @@ struct PromptLayout {
         if let instructions = scan.instructions { builder.append(bytes(withoutBillingNote(instructions))) }
         if let prompt = scan.prompt {
             let openingEnd = prompt.contains(scan.firstTurnEnd) ? scan.firstTurnEnd : prompt.upperBound
-            builder.append(bytes(prompt.lowerBound..<openingEnd))
-            if case let turns = bytes(openingEnd..<prompt.upperBound), turns.contains(UInt8(ascii: "{")) {
+            append(prompt.lowerBound..<openingEnd, to: &builder)
+            if case let turns = openingEnd..<prompt.upperBound, bytes(turns).contains(UInt8(ascii: "{")) {
                 builder.endOpening()
-                builder.append(turns)
+                append(turns, to: &builder)
             }
         }
-        return PromptPrefixes(builder, tokens: scan.estimatedPromptTokens)
+        return PromptPrefixes(builder, tokens: scan.estimatedPromptTokens, answer: answer)
+    }
+
+    /// A linked file ends a prefix, since a short address stands for many tokens.
+    private func append(_ part: Range<Int>, to builder: inout PromptPrefixes.Builder) {
+        var start = part.lowerBound
+        for end in scan.linkEnds where part.contains(end) {
+            builder.append(bytes(start..<end))
+            builder.appendLinkedFile()
+            start = end
+        }
+        builder.append(bytes(start..<part.upperBound))
     }
 
     /// `RequestNeeds.affinity`. Unlike the prefixes, it is the same at every node.

@@ -74,16 +74,38 @@ public final class MeshState: Sendable {
 
     /// Hashes a request's prompt, unless its only server is idle.
     public func indexPrompt(of request: InferenceRequest, _ scan: InferenceBody, at routes: ModelRoutes) {
-        guard routes.tracksWork, request.route.generatesText else { return }
+        guard routes.tracksWork else { return }
+        guard request.route.generatesText else {
+            request.prompt = request.tokensToEncode(scan).map {
+                PromptPrefixes(PromptPrefixes.Builder(for: prefixes), tokens: $0, answer: .absent)
+            }
+            return
+        }
         let layout = PromptLayout(scan: scan, body: request.receivedBytes)
         let sharers = request.cacheSharers(in: routes.promptCache, user: request.inFlight.user ?? request.needs.user, at: me)
-        request.prompt = layout.prefixes(model: routes.id, sharers: sharers, in: prefixes)
+        let usualTokens = request.lengths == 0 ? nil : lengths.meanTokens(of: request.lengths)
+        let answer = PromptPrefixes.Answer.text(usualTokens: usualTokens, maxTokens: scan.maxTokens)
+        request.prompt = layout.prefixes(model: routes.id, sharers: sharers, answer: answer, in: prefixes)
         request.needs.affinity = layout.affinity(model: routes.id, sharers: sharers)
     }
 
     /// The worker's own random number generator.
     func random(_ worker: WorkerContext) -> WorkerRandom {
         worker.attachment(WorkerRandom.self) { WorkerRandom(seed: seed &+ UInt64(worker.index)) }
+    }
+}
+
+extension InferenceRequest {
+    private static let bytesPerToken = 4
+
+    /// The tokens that a model reads for a request that generates nothing. Nil if it reads no text.
+    fileprivate func tokensToEncode(_ scan: InferenceBody) -> Int? {
+        switch route {
+        case .embeddings, .classify, .pooling: scan.estimatedPromptTokens
+        // Servers name their texts in many ways.
+        case .rerank, .score: receivedBytes.count / Self.bytesPerToken
+        default: nil
+        }
     }
 }
 

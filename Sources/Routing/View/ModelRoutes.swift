@@ -32,8 +32,7 @@ public final class ModelRoutes: Sendable {
     let promptCache: PromptCacheScope
     /// What works badly at any site, by its probe.
     package let unreliable: Capabilities
-    /// The local model's pool, if it has one.
-    private let pool: ServerPool?
+    private let local: LocalModel?
 
     public init(
         id: String, candidates: [Candidate], targets: [RouteTarget], directs: [DirectRoute] = [],
@@ -52,21 +51,36 @@ public final class ModelRoutes: Sendable {
         isRetiring = hasRetiredOffers || candidates.contains { $0.variant.retirement != nil }
         promptCache =
             PromptCacheScope.allCases.first { scope in candidates.contains { $0.variant.promptCache == scope } } ?? .all
-        pool = targets.lazy.compactMap { if case .local(let model) = $0 { model.pool } else { nil } }.first
+        local = targets.lazy.compactMap { if case .local(let model) = $0 { model } else { nil } }.first
     }
 
-    /// Whether prompts are hashed and their work is tracked: if more than one server may run a request, or if the only one is busy, so that its
+    /// Whether prompts are hashed and their work is tracked: if more than one server or rank may run a request, or if the only one is busy, so that its
     /// pace must know what it has cached.
     var tracksWork: Bool {
-        if candidates.count > 1 || pool?.hasSeveralServers == true { return true }
-        guard case .local(let model) = targets.first else { return false }
+        if candidates.count > 1 { return true }
+        guard let model = local else { return false }
+        switch model.backend {
+        case .pool(let pool): if pool.hasSeveralCaches { return true }
+        case .server(let server): if server.hasRanks { return true }
+        case .tasks: break
+        }
         return model.gate.settings.paces && model.gate.load.isShared
     }
 
     /// What a prompt would meet in the local model's pool. Nil if there is no pool or no prompt.
     func poolOutlook(for prompt: PromptPrefixes?, _ needs: RequestNeeds, now: UInt64) -> Outlook? {
-        guard let prompt else { return nil }
-        return pool?.outlook(for: ServerPool.Request(prompt: prompt, answerTokens: needs.answerTokens, seconds: 0), now: now)
+        guard let prompt, let local, let pool = local.pool else { return nil }
+        let request = ServerPool.Request(for: local, prompt: prompt, answerTokens: needs.answerTokens, seconds: 0)
+        return pool.outlook(for: request, now: now)
+    }
+
+    /// A candidate's load as operators see it. Like other nodes' reports, it includes the requests that bypass the node.
+    public func shownLoad(of candidate: Candidate) -> LiveLoad.Sample {
+        var sample = candidate.load.sample()
+        guard candidate.isLocal, let outside = local?.outsideLoad else { return sample }
+        sample.running = max(min(sample.running + outside.running, sample.slots), sample.running)
+        sample.waiting += outside.waiting
+        return sample
     }
 }
 

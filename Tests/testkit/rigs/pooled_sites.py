@@ -25,7 +25,7 @@ def token_settings() -> list[dict]:
 class PooledSites(Sites):
     def __init__(self, folder: pathlib.Path, pools: dict[str, list[str]], *, backend: dict | None = None,
                  programs: dict[str, pathlib.Path] | None = None, round_trip_seconds: float = 0, model: str = "m",
-                 **settings: object):
+                 model_settings: dict | None = None, **settings: object):
         """`pools` has each site's server URLs, in the order of `nodes`. `backend` has settings such as `slots`."""
         contextlib.ExitStack.__init__(self)
         self.folder = folder
@@ -38,7 +38,8 @@ class PooledSites(Sites):
         try:
             for site, urls in pools.items():
                 servers = {"urls": urls} if len(urls) > 1 else {"url": urls[0]}
-                entry = {"id": model, "backend": {"kind": "openai", **servers, **(backend or {})}}
+                entry = {"id": model, "backend": {"kind": "openai", **servers, **(backend or {})},
+                         **(model_settings or {})}
                 port = free_port()
                 address = self._public_address(port, round_trip_seconds)
                 self.add(site, "n1", program=(programs or {}).get(site, PROGRAM), seeds=seeds, models=[entry],

@@ -105,6 +105,7 @@ final class HealthPoller: Sendable {
         poll.discovered = follower?.discovered
         poll.taskModels = taskModels
         poll.isHosted = server.isHosted
+        poll.declaredEngine = models.map(\.variant.engine).first { $0.provenance == .declared }?.value
         let wasAsking = prober.isAsking
         var report = await poll.run()
         if wasAsking || prober.isAsking { report.discountProbe() }
@@ -161,7 +162,8 @@ final class HealthPoller: Sendable {
             for waiter in waiters { waiter.grant() }
             // A silent server may only be paused, so requests leave it only for another.
             let isReplaced = latePolls >= Self.maxLatePolls && models.allSatisfy { $0.pool?.hasUsableServer == true }
-            stoppedAt = (report.hasStoppedListening || isReplaced) && hasRequests ? stoppedAt ?? context.loop.now : nil
+            let isGone = report.hasStoppedListening || report.hasDeadEngine || isReplaced
+            stoppedAt = isGone && hasRequests ? stoppedAt ?? context.loop.now : nil
             if let stoppedAt {
                 for worker in workers { worker.spawn { self.server.endSilentRequests(on: $0, stoppedAt: stoppedAt) } }
             }
@@ -181,16 +183,20 @@ final class HealthPoller: Sendable {
     /// - Returns: whether the catalog has changed.
     private func apply(_ report: ServerReading, now: UInt64) -> Bool {
         var hasChanged = false
+        let allRequests = server.requestCount(of: models)
         for model in models {
             if report.newModels.contains(model.upstreamModel) { model.refused.forget() }
             let (observation, load) = (report.observation(of: model.upstreamModel), report.load(of: model.upstreamModel))
             if model.observe(observation, load: (load.running ?? 0, load.waiting ?? 0), of: server) { hasChanged = true }
-            server.adjustPace(of: model, to: ServerPace.Report(load), isUp: report.isUp, now: now)
+            let ownRequests = report.hasOwnLoad(model.upstreamModel) ? server.requestCount(of: [model]) : allRequests
+            server.apply(ServerPace.Report(load), ownRequests: ownRequests, to: model, isUp: report.isUp, now: now)
+            model.work(at: server)?.setServerCount(report.size(of: model.upstreamModel).servers ?? 1)
             if !isRetired.load(ordering: .relaxed) { model.runMaintenance() }
         }
         server.observe(tokenCount: report.load.tokenCount, now: now)
+        server.observe(rankCount: report.load.rankCount)
         let counts = report.load.running.flatMap { running in report.load.waiting.map { (running, $0) } }
-        server.measureLimit(counts, reportsMemory: report.load.memoryShare != nil, of: models, interval: interval, now: now)
+        server.measureLimit(counts, of: models, size: report.size, interval: interval, now: now)
         return hasChanged
     }
 }

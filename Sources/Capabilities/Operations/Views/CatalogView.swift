@@ -118,8 +118,10 @@ extension OperationsCapability {
 
     private func loads(of node: NodeView, in view: RoutingView, _ writer: inout JSONWriter) {
         for id in view.models {
-            guard let candidate = view.routes[id]?.candidates.first(where: { $0.node == node.id }) else { continue }
-            let sample = candidate.load.sample()
+            guard let routes = view.routes[id], let candidate = routes.candidates.first(where: { $0.node == node.id }) else {
+                continue
+            }
+            let sample = routes.shownLoad(of: candidate)
             guard sample.heard != 0 else { continue }
             let reported = node.load?.models.first { $0.id == id }
             writer.object {

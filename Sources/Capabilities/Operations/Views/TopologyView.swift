@@ -73,9 +73,10 @@ extension OperationsCapability {
     /// Writes one entry per model, however many of the site's nodes have it: its best state, and the total load of the nodes in that state.
     private func models(of site: String, in view: RoutingView, _ writer: inout JSONWriter) {
         for id in view.models {
-            let candidates = view.routes[id]?.candidates.filter { $0.node.siteName == site } ?? []
+            guard let routes = view.routes[id] else { continue }
+            let candidates = routes.candidates.filter { $0.node.siteName == site }
             guard let best = candidates.best else { continue }
-            let loads = candidates.filter { $0.state == best.state }.map { $0.load.sample() }.filter { $0.heard != 0 }
+            let loads = candidates.filter { $0.state == best.state }.map(routes.shownLoad).filter { $0.heard != 0 }
             func sum(_ number: (LiveLoad.Sample) -> Int) -> Int? {
                 loads.isEmpty ? nil : loads.reduce(0) { $0 + number($1) }
             }
@@ -88,7 +89,7 @@ extension OperationsCapability {
                 $0.field("slots", sum(\.slots))
                 $0.field("running", sum(\.running))
                 $0.field("waiting", sum(\.waiting))
-                $0.field("waitCause", waitCause(of: id, at: candidates, in: view)?.rawValue)
+                $0.field("waitCause", waitCause(of: routes, at: candidates, in: view)?.rawValue)
                 $0.field("etaSeconds", best.variant.etaSeconds)
                 $0.field("walltimeRemainingSeconds", best.variant.walltimeRemainingSeconds)
             }
@@ -96,10 +97,10 @@ extension OperationsCapability {
     }
 
     /// Why requests wait at the node with the longest queue.
-    private func waitCause(of model: String, at candidates: [Candidate], in view: RoutingView) -> WaitCause? {
-        let longest = candidates.max { $0.load.sample().waiting < $1.load.sample().waiting }
-        guard let longest, longest.load.sample().waiting > 0 else { return nil }
-        return view.mesh[longest.node]?.load?.models.first { $0.id == model }?.waitCause
+    private func waitCause(of routes: ModelRoutes, at candidates: [Candidate], in view: RoutingView) -> WaitCause? {
+        let longest = candidates.max { routes.shownLoad(of: $0).waiting < routes.shownLoad(of: $1).waiting }
+        guard let longest, routes.shownLoad(of: longest).waiting > 0 else { return nil }
+        return view.mesh[longest.node]?.load?.models.first { $0.id == routes.id }?.waitCause
     }
 
     private func link(_ node: NodeView, _ writer: inout JSONWriter, now: UInt64) {

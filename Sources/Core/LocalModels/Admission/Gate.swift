@@ -2,6 +2,7 @@ import Base
 import CLinux
 import Scaling
 import Selection
+import ServerProfiles
 import Synchronization
 import Transport
 
@@ -73,10 +74,10 @@ public final class Gate: Sendable {
     }
 
     /// - Parameter limit: nil if the server has none.
-    func setMeasuredLimit(_ limit: Int?, reportsMemory: Bool = false) {
+    func setMeasuredLimit(_ limit: Int?, size: ServerSize = .single) {
         change { state in
             state.measured = limit
-            if state.isMeasured, state.isCapAssumed { state.cap = settings.mostSlots(reportsMemory: reportsMemory) }
+            if state.isMeasured, state.isCapAssumed { state.cap = settings.mostSlots(at: size) }
         }
     }
 
@@ -245,7 +246,7 @@ public final class Gate: Sendable {
     private func continuesPolling() -> Bool {
         state.withLock { state in
             state.isPolling = state.waiting > 0
-            state.pace.publish(queuedRequests: min(state.queue.count(.interactive), max(state.slots - state.running, 0)))
+            state.publishQueue(now: mesh_monotonic_ns())
             return state.isPolling
         }
     }
@@ -400,12 +401,18 @@ extension Gate {
         public var mostSlots = 256
         /// The same for a server that reports its memory, which then limits the requests. It is vLLM's own limit on large GPUs.
         public var mostSlotsByMemory = 1024
+        /// The same for all servers of a cluster together.
+        public var mostSlotsOfCluster = 8192
         /// Whether to reject a request that is expected to time out in the queue.
         var rejectsLate = true
 
         public init() {}
 
-        func mostSlots(reportsMemory: Bool) -> Int { reportsMemory ? mostSlotsByMemory : mostSlots }
+        func mostSlots(at size: ServerSize) -> Int {
+            guard let servers = size.servers else { return mostSlotsOfCluster }
+            let each = size.reportsMemory ? mostSlotsByMemory : mostSlots
+            return servers > 1 ? min(each * servers, mostSlotsOfCluster) : each
+        }
 
         func makePacer(work: WorkTracker) -> Pacer? { paces ? Pacer(work: work, batchShare: batchShare) : nil }
     }

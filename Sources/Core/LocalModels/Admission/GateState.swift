@@ -168,6 +168,14 @@ struct GateState {
         return pace.isMemoryFull ? .memory : .prompts
     }
 
+    /// Lets the choice of a site count the requests that have a slot and wait for a server. Behind a full memory, that takes as long as
+    /// running requests take to end.
+    func publishQueue(now: UInt64) {
+        let count = min(queue.count(.interactive), max(slots - running, 0))
+        let seconds = count > 0 && pace.isMemoryFull ? rate.seconds(for: count, slots: slots, now: now) : nil
+        pace.publish(queuedRequests: count, seconds: seconds ?? 0)
+    }
+
     /// Approximate number of queued requests that would be served before this one.
     private func ahead(of request: AdmissionRequest) -> Int {
         request.isGuest ? queue.count + guestQueue.ahead(of: request) : queue.ahead(of: request)

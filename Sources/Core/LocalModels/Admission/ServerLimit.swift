@@ -1,5 +1,7 @@
 import Base
 import Selection
+import ServerProfiles
+import Synchronization
 
 /// How many requests a server is sent at once if nobody has said how many it can run.
 ///
@@ -123,10 +125,19 @@ package final class ServerLimit: Sendable {
 }
 
 extension InferenceServer {
-    /// Applies one poll to the pace of one of the server's models.
+    /// The requests that this node has at the server; nil while the server counts any of them as several.
+    package func requestCount(of models: [LocalModel]) -> Int? {
+        guard multipleRequests.load(ordering: .relaxed) == 0 else { return nil }
+        return models.reduce(0) { $0 + ($1.pool.map { $0.demand(at: self).running } ?? $1.gate.counts.running) }
+    }
+
+    /// Applies the server's load to the pace and the estimates of one of its models.
     ///
-    /// - Parameter report: nil if the server does not report its queue.
-    package func adjustPace(of model: LocalModel, to report: ServerPace.Report?, isUp: Bool, now: UInt64) {
+    /// - Parameters:
+    ///   - report: nil if the server does not report its queue.
+    ///   - ownRequests: those of `report` that are this node's.
+    package func apply(_ report: ServerPace.Report?, ownRequests: Int?, to model: LocalModel, isUp: Bool, now: UInt64) {
+        model.work(at: self)?.observe(report, ownRequests: ownRequests)
         let pacer = model.gate.pacer ?? model.pool?.member(self)?.pacer
         pacer?.pace.withLock { pace in
             if !isUp { pace.forget() }
@@ -136,18 +147,20 @@ extension InferenceServer {
 
     /// Applies one poll to the concurrency limits of the server's models.
     ///
-    /// - Parameter interval: nanoseconds between polls.
+    /// - Parameters:
+    ///   - size: returns the size of a model, by the server's name for it.
+    ///   - interval: nanoseconds between polls.
     package func measureLimit(
-        _ reported: (running: Int, waiting: Int)?, reportsMemory: Bool, of models: [LocalModel], interval: UInt64,
+        _ reported: (running: Int, waiting: Int)?, of models: [LocalModel], size: (String) -> ServerSize, interval: UInt64,
         now: UInt64
     ) {
         let demands = models.map { $0.pool?.demand(at: self) ?? $0.gate.takeDemand() }
         let measured = limit.observe(reported, demands: demands, interval: interval, now: now)
         for model in models {
             if let pool = model.pool {
-                pool.setMeasuredLimit(measured, reportsMemory: reportsMemory, of: self)
+                pool.setMeasuredLimit(measured, size: size(model.upstreamModel), of: self)
             } else {
-                model.gate.setMeasuredLimit(measured, reportsMemory: reportsMemory)
+                model.gate.setMeasuredLimit(measured, size: size(model.upstreamModel))
             }
         }
     }

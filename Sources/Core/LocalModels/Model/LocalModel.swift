@@ -269,6 +269,10 @@ public final class LocalModel: Sendable {
 
     /// Takes the model out right after a server has denied having it, until a poll finds it again.
     public func didFindMissing(at server: InferenceServer) {
+        if isAdapter, let pool {
+            pool.amend(server) { $0.adapters.removeAll { $0 == upstreamModel } }
+            if pool.observation.adapters.contains(upstreamModel) { return }
+        }
         amend(at: server) {
             $0.state = .stopped
             $0.reason = "its server does not have \(upstreamModel)"
@@ -316,6 +320,19 @@ public final class LocalModel: Sendable {
         return WorkTracker.report(on: CollectionOfOne(gate.load.work), now: now)
     }
 
+    private var trackers: [WorkTracker] { pool?.members.map(\.work) ?? [gate.load.work] }
+
+    /// Nil if the server has left its pool.
+    package func work(at server: InferenceServer) -> WorkTracker? {
+        guard let pool else { return gate.load.work }
+        return pool.member(server)?.work
+    }
+
+    /// The requests that its servers have from other clients than this node.
+    public var outsideLoad: (running: Int, waiting: Int) {
+        trackers.map(\.outsideLoad).reduce((0, 0)) { ($0.0 + $1.running, $0.1 + $1.waiting) }
+    }
+
     /// This model's part of the node's load record.
     public var loadReport: ModelLoad {
         let snapshot = gate.snapshot
@@ -329,7 +346,10 @@ public final class LocalModel: Sendable {
         load.tokensPerSecond = gate.speed.tokensPerSecond.map { Double(Int($0 * 10)) / 10 }
         load.timeToFirstTokenSeconds = gate.speed.firstTokenSeconds.map { Double(Int($0 * 100)) / 100 }
         // One server that has done nothing is what other nodes assume anyway.
-        load.work = workReport(now: mesh_monotonic_ns()).flatMap { $0.servers > 1 || $0.readingSpeed != nil ? $0 : nil }
+        load.work = workReport(now: mesh_monotonic_ns()).flatMap { work in
+            let isTelling = work.servers > 1 || trackers.contains(where: \.hasMeasuredSpeed) || work.leastTokens > 0
+            return isTelling ? work : nil
+        }
         load.servers = pool?.supplier?.report
         if case .tasks(let backend) = backend { load.queueSeconds = backend.queueSeconds }
         return load

@@ -1,5 +1,6 @@
 import APITypes
 import Base
+import Selection
 import ServerProfiles
 import Synchronization
 import Transport
@@ -27,6 +28,10 @@ public final class InferenceServer: Sendable {
     package let turns = ServerTurns()
     package let gatewayStarts = GatewayStarts()
     public let suspects = Locked(SuspectRuns())
+    /// This node's requests there that have several texts or choices.
+    package let multipleRequests = Atomic(0)
+    package let ranks = Locked(RankChoice())
+    private let hasSeveralRanks = Atomic(false)
     private let lastProgress = Atomic<UInt64>(0)
     private let tokenCount = Locked<Double?>(nil)
     private let isEndExpected = Atomic<Bool>(false)
@@ -85,6 +90,14 @@ public final class InferenceServer: Sendable {
             if count != nil, count != known { didProgress(now: now) }
             known = count
         }
+    }
+
+    /// Whether it runs several data-parallel ranks, and lets a request name one.
+    package var hasRanks: Bool { hasSeveralRanks.load(ordering: .relaxed) }
+
+    package func observe(rankCount: Int) {
+        ranks.withLock { $0.resize(ranks: min(rankCount, RankChoice.maxRanks)) }
+        hasSeveralRanks.store(rankCount > 1, ordering: .relaxed)
     }
 
     /// Whether its job is ending, so that no request is to blame for its death.

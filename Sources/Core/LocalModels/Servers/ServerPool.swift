@@ -29,12 +29,12 @@ package final class ServerPool: Sendable {
         /// The server's own counts.
         fileprivate var reported = (running: 0, waiting: 0)
         fileprivate var measuredSlots: Int?
-        fileprivate var reportsMemory = false
+        fileprivate var size = ServerSize.single
         fileprivate var end: End?
         /// Others are preferred until this time, in monotonic nanoseconds.
         fileprivate var avoidedUntil: UInt64 = 0
         fileprivate var ejection = Ejection()
-        fileprivate let work: WorkTracker
+        let work: WorkTracker
         let pacer: Pacer?
         /// The requests that wait for one of its slots, because it has their prompts cached.
         fileprivate var waiters: [OneShotWaiter] = []
@@ -44,6 +44,8 @@ package final class ServerPool: Sendable {
         package var isEjected: Bool { ejection.isEjected }
         fileprivate var isUsable: Bool { isOpen && state == .running }
         fileprivate var isTrusted: Bool { isUsable && !isEjected }
+
+        fileprivate func has(adapter: String?) -> Bool { adapter.map(observation.adapters.contains) ?? true }
     }
 
     /// When a server's job ends.
@@ -191,7 +193,7 @@ package final class ServerPool: Sendable {
         guard settings.feedback == .on || settings.feedback == .whereUnknown && known == nil else {
             return known ?? settings.assumedSlots
         }
-        return min(known ?? settings.mostSlots(reportsMemory: member.reportsMemory), member.measuredSlots ?? .max)
+        return min(known ?? settings.mostSlots(at: member.size), member.measuredSlots ?? .max)
     }
 
     /// All of a member that the gate's size depends on, but its requests.
@@ -229,10 +231,10 @@ package final class ServerPool: Sendable {
         }
     }
 
-    func setMeasuredLimit(_ limit: Int?, reportsMemory: Bool, of server: InferenceServer) {
+    func setMeasuredLimit(_ limit: Int?, size: ServerSize, of server: InferenceServer) {
         change(server) { member in
             member.measuredSlots = limit
-            member.reportsMemory = reportsMemory
+            member.size = size
         }
     }
 
@@ -242,16 +244,23 @@ package final class ServerPool: Sendable {
     package struct Request {
         let prompt: PromptPrefixes?
         let answerTokens: Int
+        /// The name of the LoRA adapter that it is for.
+        let adapter: String?
         /// How long the request may take.
-        let seconds: Double
+        var seconds: Double
         /// Whether it may wait for a full server that has its prompt cached.
         package var mayWait = true
         package var priority = Priority.interactive
 
-        package init(prompt: PromptPrefixes?, answerTokens: Int, seconds: Double) {
+        package init(for model: LocalModel, prompt: PromptPrefixes?, answerTokens: Int, seconds: Double) {
+            adapter = model.isAdapter ? model.upstreamModel : nil
             self.prompt = prompt
             self.answerTokens = answerTokens
             self.seconds = seconds
+        }
+
+        fileprivate func choose(among options: [ServerChoice.Option], now: UInt64) -> ServerChoice? {
+            ServerChoice(among: options, prompt: prompt, answerTokens: answerTokens, mayWait: mayWait, now: now)
         }
     }
 
@@ -275,15 +284,17 @@ package final class ServerPool: Sendable {
     /// Picks the server for a request that has its slot. Each pick must be balanced by one `leave`. If all servers are ejected, none is.
     package func take(for request: Request, excluding tried: [InferenceServer], now: UInt64) -> Pick {
         state.withLock { state in
-            var options = options(among: state.members, seconds: request.seconds, excluding: tried, now: now)
-            if settings.paces { applyPaces(of: state.members, to: &options, for: request.priority, now: now) }
-            guard let choice = ServerChoice(among: options, for: request, now: now) else {
-                return self.options(among: state.members, seconds: 0, excluding: tried, now: now).isEmpty
+            var options = options(among: state.members, for: request, excluding: tried, now: now)
+            if settings.paces { ServerChoice.applyPaces(to: &options, forRow: request.priority == .batch, now: now) }
+            guard let choice = request.choose(among: options, now: now) else {
+                var brief = request
+                brief.seconds = 0
+                return self.options(among: state.members, for: brief, excluding: tried, now: now).isEmpty
                     ? .none : .endsTooSoon
             }
             // A request that has failed already has no time for experiments.
             let tested = state.members.lastIndex {
-                tried.isEmpty && $0.ejection.isTestDue(now: now) && $0.isUsable
+                tried.isEmpty && $0.ejection.isTestDue(now: now) && $0.isUsable && $0.has(adapter: request.adapter)
                     && $0.end?.outlasts(request.seconds, now: now) ?? true
             }
             let chosen = tested ?? choice.member
@@ -305,53 +316,30 @@ package final class ServerPool: Sendable {
 
     /// What a request would meet at the server that it would get now.
     package func outlook(for request: Request, now: UInt64) -> Outlook? {
-        let options = state.withLock { self.options(among: $0.members, seconds: request.seconds, excluding: [], now: now) }
-        return ServerChoice(among: options, for: request, now: now)?.outlook
+        let options = state.withLock { self.options(among: $0.members, for: request, excluding: [], now: now) }
+        return request.choose(among: options, now: now)?.outlook
     }
 
-    private func options(among members: [Member], seconds: Double, excluding tried: [InferenceServer], now: UInt64)
+    private func options(among members: [Member], for request: Request, excluding tried: [InferenceServer], now: UInt64)
         -> [ServerChoice.Option]
     {
-        let ignoresEjections = !members.contains(where: \.isTrusted)
+        let ignoresEjections = !members.contains { $0.isTrusted && $0.has(adapter: request.adapter) }
         // A server whose limit was not measured yet is presumably like the others.
         let typical = members.reduce(Int.max) { min($0, $1.measuredSlots ?? .max) }
         var options: [ServerChoice.Option] = []
         options.reserveCapacity(members.count)
         for (index, member) in members.enumerated() where ignoresEjections ? member.isUsable : member.isTrusted {
-            guard member.end?.outlasts(seconds, now: now) ?? true, !tried.contains(where: { $0 === member.server }) else {
-                continue
-            }
+            guard member.has(adapter: request.adapter), member.end?.outlasts(request.seconds, now: now) ?? true,
+                !tried.contains(where: { $0 === member.server })
+            else { continue }
             let slots = slots(of: member)
             let size = member.measuredSlots == nil && declaredSlots == nil ? min(slots, typical) : slots
             options.append(
                 ServerChoice.Option(
-                    member: index, work: member.work, slots: slots, taken: member.running,
+                    member: index, work: member.work, pacer: member.pacer, slots: slots, taken: member.running,
                     occupancy: Double(member.running) / Double(size), isAvoided: member.avoidedUntil > now))
         }
         return options
-    }
-
-    /// Notes which servers can begin a request. While a batch runs, chat keeps to the first few, and so leaves the others to the rows.
-    private func applyPaces(
-        of members: [Member], to options: inout [ServerChoice.Option], for priority: Priority, now: UInt64
-    ) {
-        var chatLoad = 0.0
-        var hasRows = false
-        for index in options.indices {
-            members[options[index].member].pacer?.pace.withLock { pace in
-                options[index].canBegin = pace.roomTokens(forRow: priority == .batch, now: now) > 0
-                options[index].isKeptForChat = priority == .batch && pace.hasChat && !options[index].canBegin
-                chatLoad += pace.chatLoad(now: now)
-                if pace.hasRows { hasRows = true }
-            }
-        }
-        guard priority == .interactive, hasRows else { return }
-        let chatServers = max(Int(min(chatLoad, Double(options.count)).rounded(.up)), 1)
-        for index in options.indices {
-            options[index].isLeftToRows = index >= chatServers
-            // A short wait at a server for chat is better than slow tokens beside the rows.
-            if index < chatServers { options[index].canBegin = true }
-        }
     }
 
     /// Takes a request out of a server's queue. It must still `leave`.
@@ -426,7 +414,10 @@ package final class ServerPool: Sendable {
 
     package var hasUsableServer: Bool { state.withLock { $0.members.contains(where: \.isUsable) } }
 
-    package var hasSeveralServers: Bool { state.withLock { $0.members.count > 1 } }
+    /// Whether a request has a choice of caches: of several servers, or of a server's ranks.
+    package var hasSeveralCaches: Bool {
+        state.withLock { $0.members.count > 1 || $0.members.first?.server.hasRanks == true }
+    }
 
     func workReport(now: UInt64) -> WorkReport? {
         WorkTracker.report(on: members.compactMap { $0.isTrusted ? $0.work : nil }, now: now)
@@ -435,7 +426,7 @@ package final class ServerPool: Sendable {
     /// The servers that take requests now.
     var usableServers: [InferenceServer] { state.withLock { $0.members.filter(\.isUsable).map(\.server) } }
 
-    /// What holds for every server that takes requests. If none does, the state of the one that is closest to it.
+    /// What holds for every server that takes requests, and the adapters that any of them has. If none does, the state of the one that is closest to it.
     var observation: Observation {
         let (members, supplier) = state.withLock { ($0.members, $0.supplier) }
         let usable = members.filter(\.isUsable)
@@ -450,7 +441,7 @@ package final class ServerPool: Sendable {
             combined.contextTokens = [combined.contextTokens, other.contextTokens].compactMap { $0 }.min()
             combined.location = max(combined.location, other.location)
             combined.abilities.restrict(to: other.abilities)
-            combined.adapters = Set(combined.adapters).intersection(other.adapters).sorted()
+            combined.adapters = Set(combined.adapters).union(other.adapters).sorted()
         }
         combined.probe = ProbeResults(ofPool: usable.map(\.observation))
         (combined.slots, combined.loadsOnRequest) = (nil, false)

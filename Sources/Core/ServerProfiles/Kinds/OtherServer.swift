@@ -21,14 +21,14 @@ struct OtherServer: ServerProfile {
     /// A server without `/v1/models`.
     static let withoutList = OtherServer(readiness: ReadinessRoute(path: "/health"))
 
-    /// The metrics of all known kinds, and TGI's.
+    /// The metrics of all known kinds of single server, and TGI's.
     var gauges: LoadGauges {
-        let known = ServerKinds.all.map(\.gauges)
-        return LoadGauges(
-            path: metricsPath, running: known.flatMap(\.running) + ["tgi_batch_current_size"],
-            waiting: known.flatMap(\.waiting) + ["tgi_queue_size"], tokens: known.flatMap(\.tokens),
-            awake: known.flatMap(\.awake),
-            countedLabels: known.reduce(into: [:]) { $0.merge($1.countedLabels) { first, _ in first } })
+        let tgi = LoadGauges(running: ["tgi_batch_current_size"], waiting: ["tgi_queue_size"])
+        let known = ServerKinds.all.filter { !$0.isCluster }.map(\.gauges)
+        var gauges = LoadGauges(combining: known + [tgi], at: metricsPath)
+        // A proxy may show the memory of another server at each poll.
+        gauges.memory = []
+        return gauges
     }
 
     func interpret(_ card: inout ModelCard) {

@@ -15,7 +15,8 @@ struct VLLM: ServerProfile {
         path: "/metrics", running: ["vllm:num_requests_running"], waiting: ["vllm:num_requests_waiting"],
         memory: ["vllm:kv_cache_usage_perc", "vllm:gpu_cache_usage_perc"],
         tokens: ["vllm:generation_tokens_total"], awake: ["vllm:engine_sleep_state"],
-        toolParser: ["vllm:tool_call_parser_invocations_total"], countedLabels: ["sleep_state": "awake"])
+        toolParser: ["vllm:tool_call_parser_invocations_total"], countedLabels: ["sleep_state": "awake"],
+        seriesAreRanks: true)
 
     let requestRules = RequestRules(
         prefixStyle: .fields, thoughtField: .reasoning, takesSalt: true, saltInMessagesSince: [0, 32],

@@ -20,7 +20,7 @@ package struct ModelCard {
         aliases = (members["aliases"]?.items ?? []).compactMap(\.text)
         observation.contextTokens =
             members["max_model_len"]?.positiveInteger ?? members["meta"]?["n_ctx"]?.positiveInteger
-            ?? members["max_input_tokens"]?.positiveInteger
+            ?? members["max_input_tokens"]?.positiveInteger ?? members["context_window"]?.positiveInteger
         observation.base = parent
         observation.weights = root ?? id
         // Most servers give the time of the request as `created`.

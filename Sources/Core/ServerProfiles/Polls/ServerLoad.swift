@@ -16,6 +16,29 @@ package struct LoadGauges: Sendable {
     var toolParser: [String] = []
     /// Labels whose series repeat or divide another, each with the one value that counts.
     var countedLabels: [String: String] = [:]
+    /// Whether each series of `running` is a data-parallel rank that a request can name.
+    var seriesAreRanks = false
+    var runningIncludesWaiting = false
+    /// The label that tells the models apart, if each has servers of its own.
+    var modelLabel: String?
+}
+
+extension LoadGauges {
+    /// The metrics of whichever of several kinds a server is.
+    init(combining kinds: [LoadGauges], at path: String) {
+        self.init(
+            path: path, running: kinds.flatMap(\.running), waiting: kinds.flatMap(\.waiting),
+            memory: kinds.flatMap(\.memory), tokens: kinds.flatMap(\.tokens), awake: kinds.flatMap(\.awake))
+        for kind in kinds { countedLabels.merge(kind.countedLabels) { first, _ in first } }
+    }
+
+    /// The series of one model; nil if they are not told apart.
+    func restricted(to model: String) -> LoadGauges? {
+        guard let modelLabel else { return nil }
+        var restricted = self
+        restricted.countedLabels[modelLabel] = model
+        return restricted
+    }
 }
 
 /// Running and queued requests at a server, including those that bypassed this node; nil if not reported.
@@ -28,6 +51,8 @@ package struct ServerLoad: Equatable {
     var hasToolParser = false
     /// Grows with each token that the server generates.
     package var tokenCount: Double?
+    /// The data-parallel ranks among which a request can choose.
+    package var rankCount = 0
 
     init() {}
 
@@ -45,6 +70,8 @@ package struct ServerLoad: Equatable {
         hasToolParser = names.toolParser.contains { gauges[$0] != nil }
         running = names.running.lazy.compactMap { gauges[$0] }.first.map(Bounds.count)
         waiting = names.waiting.lazy.compactMap { gauges[$0] }.first.map(Bounds.count)
+        if names.runningIncludesWaiting { running = running.map { max($0 - (waiting ?? 0), 0) } }
+        if names.seriesAreRanks { rankCount = names.running.map(gauges.seriesCount).max() ?? 0 }
     }
 }
 
@@ -77,6 +104,8 @@ struct PrometheusGauges {
     }
 
     func counter(_ name: String) -> Double? { sums[name] }
+
+    func seriesCount(_ name: String) -> Int { Int(seriesCounts[name] ?? 0) }
 
     /// The mean over its series. A server with several engines has one for each.
     func mean(_ name: String) -> Double? { sums[name].map { $0 / (seriesCounts[name] ?? 1) } }

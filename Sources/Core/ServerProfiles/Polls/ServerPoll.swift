@@ -9,6 +9,7 @@ package final class PollHistory {
     fileprivate(set) var profile: (any ServerProfile)?
     /// The last load that the server reported. A poll that is late does not change it.
     fileprivate(set) var load = ServerLoad()
+    fileprivate var modelLoads: [String: ServerLoad] = [:]
     /// The wanted models that were reported to be missing.
     fileprivate var missing: Set<String> = []
     /// The wanted models that were reported to be remote.
@@ -32,6 +33,10 @@ package struct ServerPoll {
     package var taskModels: Set<String> = []
     /// Whether the server is a `HostedService`.
     package var isHosted = false
+    /// The engine that its models' entries name. Only a cluster is taken at its word.
+    package var declaredEngine: String?
+    /// The most models of a cluster whose loads are read one by one.
+    private static let maxModelLoads = 32
 
     package init(_ server: any ServerClient, knowledge: ServerKnowledge, history: PollHistory, wanted: Set<String>) {
         self.server = server
@@ -142,9 +147,11 @@ package struct ServerPoll {
     }
 
     private func identify(by card: ModelCard) async throws(TransportError) -> any ServerProfile {
+        if let declared = ServerKinds.named(declaredEngine), declared.isCluster { return declared }
         if let known = ServerKinds.all.first(where: { $0.owners.contains(card.owner ?? "") }) ?? history.profile {
             return known
         }
+        if card.owner == Dynamo.listedOwner, try await Dynamo.takesSalt(server) { return Dynamo() }
         for profile in ServerKinds.all where try await profile.recognizes(server) { return profile }
         return try await OtherServer(at: server)
     }
@@ -176,7 +183,11 @@ package struct ServerPoll {
         guard let route = profile.readiness, let health = try await server.getUnlessTimedOut(route.path),
             health.status >= 500
         else { return nil }
-        if let failure = route.failure { return ServerReading(unlistedState: .failed, reason: failure) }
+        if let failure = route.failure {
+            var report = ServerReading(unlistedState: .failed, reason: failure)
+            report.hasDeadEngine = true
+            return report
+        }
         return ServerReading(unlistedState: health.status == 503 ? reportedState(health) ?? .starting : .failed)
     }
 
@@ -189,8 +200,18 @@ package struct ServerPoll {
     func readLoad(_ gauges: LoadGauges, into report: inout ServerReading) async throws(TransportError) {
         if let path = gauges.path, let metrics = try await server.getUnlessTimedOut(path) {
             history.load = metrics.status == 200 ? ServerLoad(metrics.body, gauges) : ServerLoad()
+            history.modelLoads = metrics.status == 200 ? modelLoads(in: metrics.body, gauges) : [:]
         }
         report.load = history.load
+        report.loads = history.modelLoads
+    }
+
+    private func modelLoads(in metrics: [UInt8], _ gauges: LoadGauges) -> [String: ServerLoad] {
+        var loads: [String: ServerLoad] = [:]
+        for model in wanted.sorted().prefix(Self.maxModelLoads) {
+            loads[model] = gauges.restricted(to: model).map { ServerLoad(metrics, $0) }
+        }
+        return loads
     }
 
     // MARK: Models
@@ -200,6 +221,7 @@ package struct ServerPoll {
         var report = ServerReading(unlistedState: .stopped, reason: reportMissing(among: cards))
         report.models = observations(of: cards, byName: byName)
         report.amend { $0.engine = profile.name }
+        report.isCluster = profile.isCluster
         knowledge.learn(profile, requestNames: byName.compactMapValues(\.requestName))
         try await profile.describe(cards, self, in: &report)
         report.newModels = knowledge.keepFacts(of: report.models)

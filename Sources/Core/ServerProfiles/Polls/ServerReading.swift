@@ -9,9 +9,14 @@ package struct ServerReading {
     var reason: String?
     /// Why the server did not answer.
     package var error: TransportError?
+    /// Whether the server still listens, but says that it will answer no request.
+    package var hasDeadEngine = false
     package var load = ServerLoad()
     /// The load of each model that has its own server behind this one.
     var loads: [String: ServerLoad] = [:]
+    /// Whether the server spreads requests over servers of its own, and how many of those each model is known to have.
+    var isCluster = false
+    var serverCounts: [String: Int] = [:]
     /// Set if the server loads its models by itself.
     package var memory: ServerMemory?
     /// The server's list of models; nil if it gave none.
@@ -35,6 +40,13 @@ package struct ServerReading {
     }
 
     package func load(of model: String) -> ServerLoad { loads[model] ?? load }
+
+    package func size(of model: String) -> ServerSize {
+        let servers = isCluster ? serverCounts[model].map(Bounds.count) : 1
+        return ServerSize(servers: servers, reportsMemory: load(of: model).memoryShare != nil)
+    }
+
+    package func hasOwnLoad(_ model: String) -> Bool { loads[model] != nil }
 
     package func observation(of model: String) -> Observation {
         models[model] ?? Observation(state: unlistedState, reason: reason)
@@ -60,4 +72,14 @@ package struct ServerReading {
             models[name] = observation
         }
     }
+}
+
+/// What bounds the requests that a model can run at one address.
+package struct ServerSize: Sendable {
+    /// Nil for a cluster of unknown size.
+    package var servers: Int? = 1
+    /// Whether they report their KV memory, which then limits the requests.
+    package var reportsMemory = false
+
+    package static let single = ServerSize()
 }

@@ -14,6 +14,11 @@ package struct ProbeRules: Sendable {
     private static let general = ProbeRules(
         template: "the chat template", tools: "the tool parser", reasoning: "the reasoning parser", schema: "the version")
 
+    /// For a cluster, whose servers may be of any kind.
+    static let ofWorkers = ProbeRules(
+        template: "the workers' chat template", tools: "the workers' tool parser",
+        reasoning: "the workers' reasoning parser", schema: "the workers' version")
+
     /// What an operator should look at.
     package static func advice(on fault: ProbeFault, engine: String?) -> String {
         let profile = ServerKinds.named(engine)

@@ -21,6 +21,8 @@ struct CacheModel {
         var expectedTokens = 0.0
         /// `PrefixIndex.Entry.streak` of the longest prefix.
         var streak = 0
+        /// The longest beginning that is common to much of the place's work, if the match goes beyond it.
+        var common = (tokens: 0.0, streak: 0)
         /// If the place has had the request's conversation or its `prompt_cache_key`: how many prompts this node has sent anywhere since.
         var promptsSinceLastTurn: UInt32?
     }
@@ -68,6 +70,11 @@ struct CacheModel {
         match.older = Stretch(start: match.recent.end, end: prompt.tokens(inFirst: count), ageClass: oldest)
         if match.older.end >= Self.minCachedTokens {
             match.expectedTokens = expectedTokens(of: match.recent) + expectedTokens(of: match.older)
+        }
+        func streakOfPrefix(_ count: Int) -> Int { entry(count).map(streak) ?? 0 }
+        if match.streak <= Self.commonStreak, streakOfPrefix(1) > Self.commonStreak {
+            let commonCount = Self.largest(upTo: count - 1) { streakOfPrefix($0) > Self.commonStreak }
+            match.common = (prompt.tokens(inFirst: commonCount), streakOfPrefix(commonCount))
         }
         if count >= prompt.openingCount ?? .max, match.streak <= Self.commonStreak, hitRates[oldest] > 0.5 {
             match.promptsSinceLastTurn = table.clock &- longest.usedAt

@@ -6,6 +6,15 @@ public final class PromptPrefixes: Sendable {
         let size: Int
     }
 
+    /// What is known of the answer's length.
+    public enum Answer: Sendable, Equatable {
+        case unknown
+        /// The mean of the same user's recent answers if there are enough, and the request's own limit if it has one.
+        case text(usualTokens: Int?, maxTokens: Int?)
+        /// The prompt is only read, as for embeddings.
+        case absent
+    }
+
     /// The index whose secret the hashes were made with.
     let index: PrefixIndex
     /// Shortest first.
@@ -16,19 +25,33 @@ public final class PromptPrefixes: Sendable {
     let key: UInt64?
     /// If the prompt continues a conversation: how many prefixes reach to the end of its first question.
     let openingCount: Int?
+    let answer: Answer
     private let size: Int
 
-    public init(_ builder: consuming Builder, tokens: Int) {
+    /// - Parameter tokens: the prompt's estimated length, without linked files.
+    public init(_ builder: consuming Builder, tokens: Int, answer: Answer = .unknown) {
+        self.answer = answer
         index = builder.index
         prefixes = builder.prefixes
         key = builder.key
         openingCount = builder.openingCount
         size = builder.size
-        self.tokens = Double(tokens)
+        self.tokens = Double(tokens + builder.linkedFiles * Builder.linkedFileTokens)
     }
 
     /// The estimated length of the first `count` prefixes.
     func tokens(inFirst count: Int) -> Double { count == 0 ? 0 : tokens * Double(prefixes[count - 1].size) / Double(size) }
+
+    /// The same in all turns of a conversation. Nil for a prompt without text.
+    var openingHash: UInt64? { key ?? prefixes.prefix(openingCount ?? .max).last?.hash }
+
+    /// How many turns its conversation has had, if they were as long as the newest. 0 if it begins one.
+    ///
+    /// - Parameter cachedTokens: where the turn before ends.
+    func earlierTurns(cachedTokens: Double) -> Double {
+        guard let openingCount else { return 0 }
+        return max(cachedTokens - tokens(inFirst: openingCount), 0) / max(tokens - cachedTokens, 1)
+    }
 }
 
 extension PromptPrefixes {
@@ -42,12 +65,16 @@ extension PromptPrefixes {
         /// An embedded file has about this many times fewer tokens than a text of its size.
         private static let fileDivisor = 256
         private static let usualPrefixCount = 100
+        /// A file that a prompt names by its address counts as much as an embedded one.
+        fileprivate static let linkedFileTokens = 1024
+        private static let bytesPerToken = 4
 
         fileprivate let index: PrefixIndex
         fileprivate var prefixes: [Prefix] = []
         fileprivate var key: UInt64?
         fileprivate var openingCount: Int?
         fileprivate var size = 0
+        fileprivate var linkedFiles = 0
         private let hasFiles: Bool
         private var state: UInt64
         private var hashedBytes = 0
@@ -87,6 +114,13 @@ extension PromptPrefixes {
                 start = end
             }
             size += weight(of: UnsafeRawBufferPointer(rebasing: text[start...]))
+        }
+
+        /// Adds a file whose address has ended the last part.
+        public mutating func appendLinkedFile() {
+            linkedFiles += 1
+            size += Self.linkedFileTokens * Self.bytesPerToken
+            if let last = prefixes.popLast() { prefixes.append(Prefix(hash: last.hash, size: size)) }
         }
 
         /// Unlike text, base64 has no spaces.

@@ -107,5 +107,6 @@ extension Outlook {
         let others = max(slotsTaken - running, 0)
         if reportedServers == nil { waitingTokens += others * tokensPerRequest }
         running = (running + others) / Double(reportedServers ?? 1)
+        meanRunning = (meanRunning + others) / Double(reportedServers ?? 1)
     }
 }

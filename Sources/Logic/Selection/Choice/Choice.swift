@@ -91,6 +91,9 @@ public struct Choice: Sendable {
         public var longestRest: UInt64 = 64_000_000_000
         /// After a backoff, the candidate's share of traffic grows from 10% to 100% over this time, in nanoseconds.
         public var slowStart: UInt64 = 30_000_000_000
+        /// The most that slow start adds to a candidate's cost. If nil, as in receipts without this field, it lowers the chance of a free slot
+        /// instead.
+        public var maxSlowStartSeconds: Double? = 1
         /// Age at which a load report has half its weight, in nanoseconds.
         public var loadHalfLife: UInt64 = 2_000_000_000
         /// Mean duration of a request, used to estimate queue times.
@@ -272,7 +275,7 @@ extension Choice {
     func chance(_ load: LiveLoad.Sample, now: UInt64) -> Double { chance(load, reportWeight(load, now: now), now: now) }
 
     func chance(_ load: LiveLoad.Sample, _ reportWeight: Double, now: UInt64) -> Double {
-        let share = slowStartShare(load, now: now)
+        let share = settings.maxSlowStartSeconds == nil ? slowStartShare(load, now: now) : 1
         guard load.heard > 0 else { return 0.5 * share }
         let variance = max(load.freeVariance, 1) * (1 - reportWeight * reportWeight) + 0.01
         let distance = expectedFree(load, reportWeight) - 0.5
@@ -283,6 +286,14 @@ extension Choice {
     private func slowStartShare(_ load: LiveLoad.Sample, now: UInt64) -> Double {
         guard load.recovered != 0, now >= load.recovered, now - load.recovered < settings.slowStart else { return 1 }
         return max(Double(now - load.recovered) / Double(settings.slowStart), 0.1)
+    }
+
+    /// Makes a site that has just recovered look as if it had only its share of its capacity. An idle one thus still gets a request.
+    func applySlowStart(of load: LiveLoad.Sample, now: UInt64, to estimate: inout CandidateEstimate) {
+        guard load.recovered != 0, let maxSeconds = settings.maxSlowStartSeconds else { return }
+        estimate.share = slowStartShare(load, now: now)
+        let busySeconds = load.work.map { $0.promptsSeconds + $0.runningSeconds } ?? settings.refusalSeconds
+        estimate.late += min(busySeconds * (1 / estimate.share - 1), maxSeconds)
     }
 
     func expectedFree(_ load: LiveLoad.Sample, _ reportWeight: Double) -> Double {
@@ -351,7 +362,7 @@ extension Choice {
     func spread(_ shortlist: inout Shortlist, _ eligible: UInt64, random: inout some RandomNumberGenerator) -> Int? {
         func share(_ estimate: CandidateEstimate) -> Double {
             guard estimate.chance > settings.leastChance else { return 0 }
-            return estimate.hasLoadReport ? max(estimate.expectedFree, 0.1) : 1
+            return estimate.share * (estimate.hasLoadReport ? max(estimate.expectedFree, 0.1) : 1)
         }
         var total = 0.0
         Shortlist.forEach(in: eligible) { total += share(shortlist.estimate($0)) }

@@ -145,10 +145,12 @@ public final class LiveLoad: Sendable {
     public var answeredAt: UInt64 { answeredNanoseconds.load(ordering: .relaxed) }
 
     /// Records a rejection that carried a load report. Repeated rejections while reporting free slots count as a failure.
-    public func refused(now: UInt64) {
+    ///
+    /// - Parameter startedAt: as for `failed`.
+    public func refused(now: UInt64, startedAt: UInt64? = nil) {
         guard sample().free > 0 else { return contradictions.store(0, ordering: .relaxed) }
         guard contradictions.add(1, ordering: .relaxed).newValue >= Self.maxContradictions else { return }
-        failed(now: now)
+        failed(now: now, startedAt: startedAt)
     }
 
     static let maxContradictions = 3

@@ -76,6 +76,8 @@ struct CandidateEstimate {
     var hasLoadReport = false
     /// Seconds by which its time to first byte exceeds the normal value.
     var late = 0.0
+    /// The part of its usual traffic that slow start allows.
+    var share = 1.0
     /// Generation speed of one response, or 0 if unknown.
     var tokensPerSecond = 0.0
     /// `WorkEstimate.costSeconds`, and how long a request holds a slot. Both are 0 without that estimate.
@@ -136,6 +138,7 @@ extension Choice {
         estimate.tokensPerSecond = load.tokensPerSecond
         estimate.hasLoadReport = load.heard > 0
         estimate.late = excessLatency(load, now: now)
+        applySlowStart(of: load, now: now, to: &estimate)
         guard let work = load.work else { return }
         estimate.workSeconds = work.costSeconds
         estimate.serviceSeconds = work.serviceSeconds

@@ -194,6 +194,7 @@ extension Choice.Settings {
             && [
                 meanServiceSeconds, refusalSeconds, unknownRoundTripSeconds, leastChance, walltimeMarginSeconds,
                 usualFirstByteSeconds, usualAnswerShare ?? 0, lastSlotSeconds ?? 0, meanAnswerTokens ?? 0,
+                maxSlowStartSeconds ?? 0,
             ].allSatisfy {
                 $0 >= 0 && $0 < 1e12
             }

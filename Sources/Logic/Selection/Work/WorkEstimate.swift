@@ -6,11 +6,16 @@ public struct Outlook: Sendable {
     /// In tokens per second; nil until measured.
     var readingSpeed: Double?
     var writingSpeed: Double?
-    var isSpeedOutdated = false
+    /// Whether the place is due for a request that tests its speed.
+    var isSpeedDoubted = false
     var meanAnswerTokens = 0.0
-    /// The requests that the server runs, and the least time for which those of this node have run.
+    /// The requests that the server runs: now, and on average over the last seconds.
     var running = 0.0
+    var meanRunning = 0.0
+    /// The least time for which this node's requests have run there.
     var youngestSeconds = 0.0
+    /// The uncached tokens that this node has sent there in the last minutes.
+    var recentNewTokens = 0.0
     /// Nil unless the place is another node that reports its work.
     var reportedServers: Int?
 }
@@ -68,17 +73,30 @@ public struct WorkEstimator {
     private static let quietRunning = 3.0
     /// Reading a text again also delays all later requests, and displaces other text from the cache. So its time counts several times.
     private static let rereadingWeight = 4.0
-    /// Most answers are far shorter than their limit, so none counts as longer than this.
-    private static let typicalAnswerTokens = 200
+    /// Most answers are far shorter than their limit. So none counts as longer than this, unless earlier ones were.
+    private static let typicalAnswerTokens = 200.0
+    /// A place is underused if it runs less than this share of the requests at a conversation's place, less `quietRunning`.
+    private static let underusedShare = 0.75
+    /// There, reading a text again delays fewer requests.
+    private static let underusedRereadingWeight = 2.0
+    /// A conversation is expected to go on for as many turns as it has had, up to this number.
+    private static let maxTurnsAhead = 16.0
 
     private let promptTokens: Double
     private let answerTokens: Double
+    /// By how much the answer is expected to be longer than a typical one.
+    private var extraAnswerTokens = 0.0
     /// The best of all places. One that is not measured counts as just as fast, so that it is tried.
     private var readingSpeed: Double?
     private var writingSpeed: Double?
     private var bestMatch = CacheModel.Match()
-    /// The recent requests that began with that match, at all places together.
+    /// The recent requests that began with that match, and with its common beginning, at all places together.
     private var streak = 0
+    private var commonStreak = 0
+    /// The requests that the place with that match runs, now and lately.
+    private var runningAtBestMatch = 0.0
+    /// The further turns that would gain from a move.
+    private var turnsAhead = 0.0
     /// The length of other answers, which a queued request waits for.
     private var otherAnswerTokens = 0.0
     /// The index of the place that had the conversation's last turn, or the last request with its `prompt_cache_key`.
@@ -87,12 +105,15 @@ public struct WorkEstimator {
     /// - Parameter outlooks: nil for each place that cannot take the request.
     public init(_ prompt: PromptPrefixes, answerTokens: Int, among outlooks: [Outlook?]) {
         promptTokens = prompt.tokens
-        self.answerTokens = Double(min(max(answerTokens, 1), Self.typicalAnswerTokens))
+        self.answerTokens = prompt.answer == .absent ? 1 : min(Double(max(answerTokens, 1)), Self.typicalAnswerTokens)
         var closest = (prefixCount: -1, recency: 0)
         for case (let index, let outlook?) in outlooks.enumerated() {
             if let speed = outlook.readingSpeed { readingSpeed = max(readingSpeed ?? 0, speed) }
             if let speed = outlook.writingSpeed { writingSpeed = max(writingSpeed ?? 0, speed) }
-            if outlook.match.expectedTokens > bestMatch.expectedTokens { bestMatch = outlook.match }
+            if outlook.match.expectedTokens > bestMatch.expectedTokens {
+                bestMatch = outlook.match
+                runningAtBestMatch = min(outlook.running, outlook.meanRunning)
+            }
             otherAnswerTokens = max(otherAnswerTokens, outlook.meanAnswerTokens)
             guard let since = outlook.match.promptsSinceLastTurn else { continue }
             let closeness = (prefixCount: outlook.match.prefixCount, recency: -Int(since))
@@ -101,30 +122,50 @@ public struct WorkEstimator {
                 familiar = index
             }
         }
-        for case let outlook? in outlooks where outlook.match.prefixCount == bestMatch.prefixCount {
-            streak += outlook.match.streak
+        for case let outlook? in outlooks {
+            if outlook.match.prefixCount == bestMatch.prefixCount { streak += outlook.match.streak }
+            commonStreak += outlook.match.common.streak
         }
+        if case .text(let usualTokens, let maxTokens) = prompt.answer {
+            let likelyTokens = usualTokens.map(Double.init) ?? otherAnswerTokens
+            extraAnswerTokens = max(min(likelyTokens, Double(maxTokens ?? .max)) - Self.typicalAnswerTokens, 0)
+        }
+        turnsAhead = min(prompt.earlierTurns(cachedTokens: bestMatch.older.end), Self.maxTurnsAhead)
     }
 
     public func estimate(_ outlook: Outlook) -> WorkEstimate {
-        let reading = (outlook.isSpeedOutdated ? nil : outlook.readingSpeed) ?? readingSpeed ?? ServerSpeed.typicalReading
-        let writing = outlook.writingSpeed ?? writingSpeed
+        let reading = (outlook.isSpeedDoubted ? nil : outlook.readingSpeed) ?? readingSpeed ?? ServerSpeed.typicalReading
+        let writing = outlook.writingSpeed ?? writingSpeed ?? ServerSpeed.typicalWriting
         let cached = outlook.match.expectedTokens
         var estimate = WorkEstimate(cachedTokens: Int(cached))
         estimate.promptsSeconds = outlook.waitingTokens / reading
         estimate.readingSeconds = max(promptTokens - cached, 0) / reading
         estimate.rereadingSeconds = (bestMatch.expectedTokens - cached) / reading
-        estimate.rereadingCostSeconds = estimate.rereadingSeconds * Self.rereadingWeight / sharers
-        estimate.answerSeconds = answerTokens / (writing ?? ServerSpeed.typicalWriting)
+        estimate.rereadingCostSeconds = weightedRereadTokens(at: outlook) / reading
+        estimate.answerSeconds = answerTokens / writing
         let othersSeconds = estimate.answerSeconds * max(otherAnswerTokens / answerTokens, 1)
         estimate.serviceSeconds = max(
             estimate.promptsSeconds + estimate.newTextSeconds + othersSeconds, outlook.youngestSeconds)
-        let slowdown = writing == nil ? 0 : outlook.running / Self.runningForHalfSpeed
-        let interference = max(outlook.running - Self.quietRunning, 0) * Self.interferencePerRequest
-        estimate.runningSeconds = estimate.answerSeconds * slowdown + estimate.newTextSeconds * interference
+        let crowd = max(outlook.running - Self.quietRunning, 0)
+        let slowdownSeconds = estimate.answerSeconds * outlook.running + extraAnswerTokens / writing * crowd
+        estimate.runningSeconds =
+            slowdownSeconds / Self.runningForHalfSpeed + estimate.newTextSeconds * crowd * Self.interferencePerRequest
         return estimate
     }
 
+    /// The tokens that another place has cached and this one lacks, each counted as often as reading it again costs.
+    private func weightedRereadTokens(at outlook: Outlook) -> Double {
+        let cached = outlook.match.expectedTokens
+        let commonTokens = max(min(bestMatch.common.tokens, bestMatch.expectedTokens) - cached, 0)
+        let ownTokens = bestMatch.expectedTokens - cached - commonTokens
+        let tokens = commonTokens / Self.sharers(commonStreak) + ownTokens / Self.sharers(streak)
+        let running = max(outlook.running, outlook.meanRunning)
+        let isUnderused = running < runningAtBestMatch * Self.underusedShare - Self.quietRunning
+        guard isUnderused, turnsAhead > 0 else { return tokens * Self.rereadingWeight }
+        // A move to a place that has lacked work for a while gains as much again with each later turn.
+        return tokens * Self.underusedRereadingWeight / (1 + turnsAhead)
+    }
+
     /// A beginning that most requests have, such as a table's instructions, is worth having at every place. Its cost is divided among them.
-    private var sharers: Double { Double(max(streak - CacheModel.commonStreak, 1)) }
+    private static func sharers(_ streak: Int) -> Double { Double(max(streak - CacheModel.commonStreak, 1)) }
 }

@@ -13,13 +13,32 @@ public final class WorkTracker: Sendable {
         /// This node's requests there, and when it sent the last, in monotonic nanoseconds.
         var running = 0
         var lastSentAt: UInt64?
+        /// When an answer last began there.
+        var lastAnswerAt: UInt64 = 0
         var hasReportedCachedTokens = false
         /// Its part of the requests that have a slot and wait at this node, and the uncached tokens of a typical prompt.
         var queuedRequests = 0.0
         var meanUncachedTokens = 0.0
+        /// The expected wait of the last of those requests, and that for the server's KV memory.
+        var queueSeconds = 0.0
+        var memoryWaitSeconds = 0.0
+        var outside = OutsideLoad()
+        /// More than one if the place is a cluster behind one address.
+        var serverCount = 1
+        var trial = SpeedTrial()
+        /// The recent mean of `running`, and the uncached tokens of the recent prompts.
+        var meanRunning = DecayingSum(lifetimeSeconds: 5)
+        var recentNewTokens = DecayingSum(lifetimeSeconds: 600)
+        private var advancedAt: UInt64 = 0
 
-        /// The prompt tokens that wait for one of this node's servers, there and at the node.
-        var waitingTokens: Double { queue.tokens + queuedRequests * meanUncachedTokens }
+        /// The prompt tokens that wait for one of this node's servers, there and at the node. Any other wait counts as the tokens that the
+        /// server would read in that time.
+        var waitingTokens: Double {
+            let tokensPerSecond = speed.reading ?? ServerSpeed.typicalReading
+            let atNode = max(queuedRequests * meanUncachedTokens, queueSeconds * tokensPerSecond)
+            let ofOthers = Double(outside.waiting) * max(meanUncachedTokens, WorkTracker.minOutsidePromptTokens)
+            return queue.tokens + atNode + ofOthers + memoryWaitSeconds * tokensPerSecond
+        }
 
         var readingSpeed: Double? { reported?.report.readingSpeed ?? speed.reading }
 
@@ -27,6 +46,27 @@ public final class WorkTracker: Sendable {
             let tokensPerSecond = readingSpeed ?? WorkTracker.slowReading
             queue.advance(to: now, tokensPerSecond: tokensPerSecond)
             reported?.advance(to: now, tokensPerSecond: tokensPerSecond)
+            guard now > advancedAt else { return }
+            let seconds = Double(now - advancedAt) * 1e-9
+            advancedAt = now
+            meanRunning.advance(bySeconds: seconds, towards: Double(running))
+            recentNewTokens.advance(bySeconds: seconds)
+        }
+
+        private func idleTime(now: UInt64) -> UInt64 {
+            guard let lastSentAt, waitingTokens == 0 else { return 0 }
+            return now - min(max(lastSentAt, lastAnswerAt), now)
+        }
+
+        /// Another node doubts its own speed, and then leaves it out of its reports. An older one does not, so its speed is doubted by its age.
+        func isTrialDue(now: UInt64) -> Bool {
+            let idleTime = idleTime(now: now)
+            guard reported?.report.readingSpeed == nil else { return idleTime > SpeedTrial.confirmationLifetime }
+            return waitingTokens == 0 && trial.isDue(confirmations: speed.readingConfirmations, idleTime: idleTime)
+        }
+
+        func isTrialDueForOthers(now: UInt64) -> Bool {
+            SpeedTrial.isDueForOthers(confirmations: speed.readingConfirmations, idleTime: idleTime(now: now))
         }
 
         func hasSent(within nanoseconds: UInt64, now: UInt64) -> Bool { lastSentAt.map { now < $0 &+ nanoseconds } ?? false }
@@ -34,8 +74,11 @@ public final class WorkTracker: Sendable {
 
     /// Until its speed is measured, a place is trusted to read only this many tokens a second.
     private static let slowReading = 500.0
-    /// A place that was not used for this long gets another chance to show its speed, in nanoseconds.
-    private static let speedLifetime: UInt64 = 300_000_000_000
+    /// The expected wait for memory begins at this share of it, and grows to the maximum when it is full.
+    private static let tightMemoryShare = 0.6
+    private static let maxMemoryWaitSeconds = 1.0
+    /// Another client's prompt counts as at least this long.
+    private static let minOutsidePromptTokens = 1000.0
     /// A gossiped report may be this old when it arrives, in nanoseconds.
     private static let gossipDelay: UInt64 = 10_000_000_000
 
@@ -50,42 +93,73 @@ public final class WorkTracker: Sendable {
     public func outlook(for prompt: PromptPrefixes, now: UInt64) -> Outlook {
         state.withLock { state in
             state.advance(to: now)
+            state.trial.didConsider()
             let match = state.cache.match(prompt)
+            let outside = Double(state.outside.running)
+            let servers = Double(state.serverCount)
             return Outlook(
                 match: match,
                 waitingTokens: state.reported?.waitingTokens(cachedTokens: match.expectedTokens, now: now)
                     ?? state.waitingTokens,
                 readingSpeed: state.readingSpeed, writingSpeed: state.reported?.report.writingSpeed ?? state.speed.writing,
-                isSpeedOutdated: state.lastSentAt != nil && !state.hasSent(within: Self.speedLifetime, now: now),
+                isSpeedDoubted: state.isTrialDue(now: now),
                 meanAnswerTokens: state.speed.meanAnswerTokens,
-                running: Double(state.running),
+                running: (Double(state.running) + outside) / servers,
+                meanRunning: (state.meanRunning.value + outside) / servers,
                 youngestSeconds: state.running > 0 ? Double(now - min(state.lastSentAt ?? now, now)) * 1e-9 : 0,
-                reportedServers: state.reported?.report.servers)
+                recentNewTokens: state.recentNewTokens.value, reportedServers: state.reported?.report.servers)
         }
     }
 
     /// Records that a request is sent there. The caller must `end` the result.
     ///
-    /// - Parameter isStream: whether its first token will arrive as soon as the prompt is read.
+    /// - Parameter isStream: whether its answer will begin as soon as the prompt is read.
     public func begin(_ prompt: PromptPrefixes, isStream: Bool, now: UInt64) -> TrackedRequest {
         let start = state.withLock { state in
             state.advance(to: now)
             let match = state.cache.match(prompt)
             let uncached = max(prompt.tokens - match.expectedTokens, 0)
             let ahead = state.queue.tokens
+            let isTrial = state.isTrialDue(now: now) || state.isTrialDueForOthers(now: now)
+            let hasOutsideQueue = state.outside.waiting > 0
+            state.trial.didChoose()
+            state.recentNewTokens.add(uncached)
             state.cache.insert(prompt, uncachedTokens: uncached)
             state.reported?.add(tokens: uncached)
             state.meanUncachedTokens += (uncached - state.meanUncachedTokens) * Self.promptWeight
             state.running += 1
             state.lastSentAt = now
             let id = state.queue.append(tokens: uncached, isStream: isStream)
-            return TrackedRequest.Start(id: id, match: match, tokensAhead: ahead, at: now)
+            return TrackedRequest.Start(
+                id: id, match: match, tokensAhead: ahead, at: now, isTrial: isTrial, hasOutsideQueue: hasOutsideQueue)
         }
         return TrackedRequest(prompt, at: self, start, isStream: isStream)
     }
 
-    /// Sets how many requests wait at this node until the place can begin them.
-    public func setQueuedRequests(_ count: Double) { state.withLock { $0.queuedRequests = count } }
+    /// Sets how many requests wait at this node until the place can begin them, and how long that is expected to take.
+    public func setQueue(requests: Double, seconds: Double = 0) {
+        state.withLock { state in
+            state.queuedRequests = requests
+            state.queueSeconds = seconds
+        }
+    }
+
+    /// Applies one poll of a server of this node.
+    ///
+    /// - Parameter ownRequests: those that this node has there, for any model. Nil if it is unknown how many the server makes of them.
+    public func observe(_ report: ServerPace.Report?, ownRequests: Int?) {
+        let tightness = max((report?.memoryShare ?? 0) - Self.tightMemoryShare, 0) / (1 - Self.tightMemoryShare)
+        state.withLock { state in
+            state.outside.observe(report, ownRequests: ownRequests)
+            state.memoryWaitSeconds = tightness * Self.maxMemoryWaitSeconds
+        }
+    }
+
+    public func setServerCount(_ count: Int) { state.withLock { $0.serverCount = max(count, 1) } }
+
+    public var hasMeasuredSpeed: Bool { state.withLock { $0.speed.reading != nil } }
+
+    public var outsideLoad: OutsideLoad { state.withLock { $0.outside } }
 
     /// Call this when the place has stopped. Its successor starts with an empty cache, and may run on other hardware.
     public func forget() {
@@ -93,6 +167,7 @@ public final class WorkTracker: Sendable {
             state.cache = CacheModel()
             state.speed = ServerSpeed()
             state.reported = nil
+            state.recentNewTokens.reset()
             state.hasReportedCachedTokens = false
         }
     }
@@ -117,6 +192,7 @@ public final class WorkTracker: Sendable {
         guard !servers.isEmpty else { return nil }
         var least = Double.infinity
         var total = 0.0
+        var serverCount = 0
         var reading = Mean()
         var writing = Mean()
         for server in servers {
@@ -124,12 +200,15 @@ public final class WorkTracker: Sendable {
                 state.advance(to: now)
                 least = min(least, state.waitingTokens)
                 total += state.waitingTokens
-                reading.add(state.speed.reading)
+                serverCount += state.serverCount
+                reading.add(state.isTrialDueForOthers(now: now) ? nil : state.speed.reading)
                 writing.add(state.speed.writing)
             }
         }
+        // A cluster's speed is that of all its servers together, so each of them counts with all its prompts.
+        let others = servers.count > 1 ? (total - least) / Double(servers.count - 1) : 0
         return WorkReport(
-            servers: servers.count, leastTokens: least, otherTokens: (total - least) / Double(max(servers.count - 1, 1)),
+            servers: serverCount, leastTokens: least, otherTokens: serverCount > 1 ? max(others, least) : 0,
             readingSpeed: reading.value, writingSpeed: writing.value)
     }
 
@@ -157,6 +236,10 @@ public final class TrackedRequest {
         let tokensAhead: Double
         /// In monotonic nanoseconds.
         let at: UInt64
+        /// Whether it is sent because the place's speed is doubted.
+        let isTrial: Bool
+        /// The wait behind other clients' requests says nothing of the speed.
+        let hasOutsideQueue: Bool
     }
 
     /// The counts in a response. Each is nil if it is missing.
@@ -196,6 +279,7 @@ public final class TrackedRequest {
         answerBeganAt = now
         tracker.state.withLock { state in
             state.advance(to: now)
+            state.lastAnswerAt = now
             hasOvertaken = state.queue.hasStream(before: start.id)
             state.queue.remove(start.id, wasRead: true)
         }
@@ -212,12 +296,13 @@ public final class TrackedRequest {
             let read = start.tokensAhead + prompt.tokens - learnCachedTokens(from: usage, &state)
             let written = Double(usage.answerTokens ?? 0)
             let waited = Double(answerBeganAt - min(start.at, answerBeganAt)) * 1e-9
+            let showsSpeed = !hasOvertaken && !start.hasOutsideQueue
             if isStream {
-                if !hasOvertaken { state.speed.addReading(tokens: read, seconds: waited) }
+                if showsSpeed { state.speed.addReading(tokens: read, seconds: waited, isTrial: start.isTrial) }
                 state.speed.addWriting(tokens: written, seconds: Double(now - min(answerBeganAt, now)) * 1e-9)
-            } else if usage.answerTokens != nil, !hasOvertaken {
+            } else if usage.answerTokens != nil, showsSpeed {
                 let seconds = Double(now - min(start.at, now)) * 1e-9
-                state.speed.addWhole(promptTokens: read, answerTokens: written, seconds: seconds)
+                state.speed.addWhole(promptTokens: read, answerTokens: written, seconds: seconds, isTrial: start.isTrial)
             }
         }
     }

@@ -43,6 +43,8 @@ private let cases: [VerdictCase] = [
 
     .init("no free slot", refusal, usual, .tryAnother, .loadReport, .busy, .earlierFailure),
     .init("no slot for batch", refusal, .init(takesAnySlot: false), .tryAnother, .nobody, .busy, .earlierFailure),
+    .init("no connection", refusal, .init(isOwnDelay: true), .tryAnother, .nobody, .busy, .earlierFailure),
+    .init("own stall", node(.unreachable), .init(isOwnDelay: true), .retry, .nobody, .failed, .failure),
     .init("full queue", refusal, lastChoice, .tryAnother, .nobody, .rejected, .atCapacity),
     .init("may not queue", refusal, .init(wasLastChoice: true, mayWait: false), .end, .nobody, .rejected, .atCapacity),
     .init("queue timeout", node(.overloaded), lastChoice, .end, .nobody, nil, .failure),

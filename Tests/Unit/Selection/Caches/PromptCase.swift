@@ -2,7 +2,9 @@
 
 extension PrefixIndex {
     /// A prompt in which each letter stands for 1000 tokens of one text. A `|` ends the opening of a conversation.
-    func prompt(_ letters: String, owner: String = "alice", key: String? = nil) -> PromptPrefixes {
+    func prompt(_ letters: String, owner: String = "alice", key: String? = nil, answer: PromptPrefixes.Answer = .unknown)
+        -> PromptPrefixes
+    {
         var builder = PromptPrefixes.Builder(for: self)
         builder.separate(by: owner)
         if let key { Array(key.utf8).withUnsafeBytes { builder.setKey($0) } }
@@ -13,7 +15,7 @@ extension PrefixIndex {
                 [UInt8](repeating: letter, count: 4000).withUnsafeBytes { builder.append($0) }
             }
         }
-        return PromptPrefixes(builder, tokens: 1000 * letters.count { $0 != "|" })
+        return PromptPrefixes(builder, tokens: 1000 * letters.count { $0 != "|" }, answer: answer)
     }
 }
 

@@ -51,19 +51,27 @@ import Testing
 
     @Test func aRecoveredSiteGetsASlowStart() {
         let site = Case.site("a")
-        func chance(at seconds: Double) -> Double { choice.chance(site.load.sample(), now: Case.at(seconds)) }
-        let whole = chance(at: 1000)
+        func share(at seconds: Double) -> Double {
+            var estimate = CandidateEstimate(tag: site.tag, roundTrip: 0)
+            choice.fillEstimate(of: site.load.sample(), now: Case.at(seconds), &estimate)
+            return estimate.share
+        }
         site.load.failed(now: Case.at(1000))
         site.load.succeeded(now: Case.at(1001))
-        #expect(chance(at: 1001) > whole * 0.99, "one failure is no outage")
+        #expect(share(at: 1001) == 1, "one failure is no outage")
         for second in [1002.0, 1004] { site.load.failed(now: Case.at(second)) }
         site.load.succeeded(now: Case.at(1010))
-        site.load.update(slots: 10, running: 0, waiting: 0, now: Case.at(1010))
-        #expect(chance(at: 1010) < 0.11)
-        let half = chance(at: 1025)
-        #expect(half > 0.4 && half < 0.55)
-        site.load.update(slots: 10, running: 0, waiting: 0, now: Case.at(1040))
-        #expect(chance(at: 1040) > whole * 0.99)
+        #expect([1010, 1025, 1040].map(share) == [0.1, 0.5, 1])
+    }
+
+    @Test func inAnOlderReceiptSlowStartLowersTheChanceOfASlot() {
+        let site = Case.site("a")
+        for second in [990.0, 995] { site.load.failed(now: Case.at(second)) }
+        site.load.succeeded(now: Case.at(1000))
+        var older = Choice.Settings()
+        older.maxSlowStartSeconds = nil
+        #expect(Choice(settings: older).chance(site.load.sample(), now: Case.at(1000)) < 0.11)
+        #expect(choice.chance(site.load.sample(), now: Case.at(1000)) > 0.99)
     }
 
     @Test func refusingWhileReportingFreeSlotsCausesBackoff() {

@@ -105,6 +105,26 @@ import Testing
         #expect(pick("abcdefgh|i")?.index == 1)
     }
 
+    private func beginSlowStart(at site: Candidate) {
+        for second in [990.0, 995] { site.load.failed(now: Case.at(second)) }
+        site.load.succeeded(now: Case.at(1000))
+    }
+
+    @Test func slowStartLimitsASitesShareButNeverOutweighsALongWait() {
+        beginSlowStart(at: near)
+        burden(home, thousands: 20)
+        #expect(pick("a")?.index == 1)
+        burden(near, thousands: 1)
+        #expect(pick("a")?.index == 2)
+        burden(home, thousands: 100)
+        #expect(pick("a", among: [home, near])?.index == 1)
+    }
+
+    @Test func rejectionsOfRequestsThatWereSentTogetherAreOneFailure() {
+        for _ in 0..<20 { near.load.refused(now: Case.at(1001), startedAt: Case.at(1000)) }
+        #expect(near.load.sample().failures == 1)
+    }
+
     @Test func aSiteThatHasGrownIsNotTakenForBusy() {
         near.load.update(slots: 500, running: 0, waiting: 0, now: Case.at(1001))
         #expect(near.load.sample().meanFree == 500 && near.load.sample().freeVariance == 0)

@@ -14,7 +14,65 @@ import Testing
     @Test func speedsCountOnlyWhatWasRead() {
         place.serve(index.prompt("abcd"), cached: 3000)
         #expect(outlook(at: 1000).readingSpeed?.rounded() == 1000 && outlook(at: 1000).writingSpeed?.rounded() == 50)
-        #expect(!outlook(at: 1000).isSpeedOutdated && outlook(at: 2000).isSpeedOutdated)
+    }
+
+    /// The choices of other places after which this one is tried again.
+    private func passesUntilTrial(at seconds: Double = 903) -> Int? {
+        (0..<2000).first { _ in outlook(at: seconds).isSpeedDoubted }
+    }
+
+    @Test func aSpeedThatHoldsIsTestedEverMoreRarelyButNeverForEver() {
+        let passes = (0..<10).map { number in
+            place.serve(index.prompt("x", owner: "user \(number)"))
+            return passesUntilTrial()
+        }
+        #expect(passes == [4, 8, 16, 32, 64, 128, 256, 512, 512, 512])
+        place.serve(index.prompt("y"))
+        #expect(passesUntilTrial(at: 2000) == 4)
+    }
+
+    @Test func aTrialReplacesASpeedThatItDisproves() {
+        for letters in ["a", "b", "c"] { place.serve(index.prompt(letters), firstTokenSeconds: 10) }
+        #expect(passesUntilTrial(at: 920) != nil)
+        place.serve(index.prompt("d"), firstTokenSeconds: 0.1, at: 920)
+        #expect(outlook(at: 930).readingSpeed?.rounded() == 10_000)
+    }
+
+    @Test func anIdleServerStopsReportingItsSpeedSoThatOtherNodesTryIt() throws {
+        place.serve(index.prompt("a"), firstTokenSeconds: 14)
+        let entry = WorkTracker()
+        entry.serve(index.prompt("a"), firstTokenSeconds: 14)
+        let doubts = try [915.0, 917].map { seconds in
+            let now = ChoiceCase.at(seconds)
+            entry.apply(try #require(WorkTracker.report(on: [place], now: now)), now: now)
+            return (0..<100).contains { _ in entry.outlook(for: index.prompt(""), now: now).isSpeedDoubted }
+        }
+        #expect(doubts == [false, true])
+    }
+
+    @Test func aSlowFirstAnswerIsForgottenWithTheSecond() {
+        var speed = ServerSpeed()
+        speed.addReading(tokens: 2000, seconds: 14)
+        speed.addReading(tokens: 2000, seconds: 0.1)
+        #expect(speed.reading?.rounded() == 20_000)
+    }
+
+    @Test func aFullMemoryCountsAsAWait() {
+        let waits = [0.5, 0.8, 1].map { share in
+            place.observe(ServerPace.Report(running: 9, waiting: 0, memoryShare: share), ownRequests: nil)
+            return waiting(at: 1000) / ServerSpeed.typicalReading
+        }
+        #expect(waits == [0, 0.5, 1])
+    }
+
+    @Test func othersRequestsCountOnceTwoPollsShowThem() {
+        let report = ServerPace.Report(running: 16, waiting: 40)
+        place.observe(report, ownRequests: 6)
+        #expect(waiting(at: 1000) == 0)
+        place.observe(report, ownRequests: 6)
+        #expect(waiting(at: 1000) == 40_000 && outlook(at: 1000).running == 10)
+        place.observe(report, ownRequests: 56)
+        #expect(waiting(at: 1000) == 0 && outlook(at: 1000).running == 0)
     }
 
     @Test func aStreamHoldsUpLaterPromptsUntilItsFirstToken() {

@@ -1,17 +1,7 @@
 import Base
 import Selection
 
-/// The pace of one model at one server. All workers share it.
-package final class Pacer: Sendable {
-    let pace: Locked<ServerPace>
-    /// What the choice of a site knows of the same server.
-    let work: WorkTracker
-
-    init(work: WorkTracker, batchShare: Double) {
-        self.work = work
-        pace = Locked(ServerPace(batchShare: batchShare))
-    }
-
+extension Pacer {
     func roomTokens(for priority: Priority, now: UInt64) -> Double {
         pace.withLock { $0.roomTokens(forRow: priority == .batch, now: now) }
     }
@@ -70,7 +60,9 @@ struct GatePace {
     mutating func didSend(tokens: Int) { promised.tokens = max(promised.tokens - tokens, 0) }
 
     /// Lets the choice of a site count the requests that wait at the gate.
-    func publish(queuedRequests: Int) {
-        for pacer in pacers { pacer.work.setQueuedRequests(Double(queuedRequests) / Double(pacers.count)) }
+    func publish(queuedRequests: Int, seconds: Double) {
+        for pacer in pacers {
+            pacer.work.setQueue(requests: Double(queuedRequests) / Double(pacers.count), seconds: seconds)
+        }
     }
 }

@@ -1,12 +1,13 @@
-import Selection
+import Base
 
 /// Chooses among the servers of a pool, by the estimate that also chooses among sites. It performs no I/O.
-struct ServerChoice {
+package struct ServerChoice {
     /// A server that may take the request.
-    struct Option {
+    package struct Option {
         /// Its position in the pool.
         let member: Int
         let work: WorkTracker
+        let pacer: Pacer?
         let slots: Int
         /// The requests that have one of its slots, or wait for one.
         let taken: Int
@@ -15,11 +16,23 @@ struct ServerChoice {
         /// Whether it has just failed a request.
         let isAvoided: Bool
         /// Whether its pace admits the request now.
-        var canBegin = true
+        fileprivate var canBegin = true
         /// Set for a batch row if chat needs the server's time.
-        var isKeptForChat = false
+        fileprivate var isKeptForChat = false
         /// Set for an interactive request if a batch fills the server, and others are for chat.
-        var isLeftToRows = false
+        fileprivate var isLeftToRows = false
+
+        package init(
+            member: Int, work: WorkTracker, pacer: Pacer?, slots: Int, taken: Int, occupancy: Double, isAvoided: Bool = false
+        ) {
+            self.member = member
+            self.work = work
+            self.pacer = pacer
+            self.slots = slots
+            self.taken = taken
+            self.occupancy = occupancy
+            self.isAvoided = isAvoided
+        }
 
         fileprivate var isFull: Bool { taken >= slots }
     }
@@ -32,19 +45,25 @@ struct ServerChoice {
     private static let minCacheGainTokens = 256
     /// The longest wait for a slot of one server while another has room.
     private static let maxWaitSeconds = 10.0
+    /// New text displaces other text from a cache. At a server that has got all of the recent new text, this multiple of its reading time is
+    /// added. So the caches of all servers are used, also by a single client.
+    private static let displacementWeight = 2.0
 
-    let member: Int
+    package let member: Int
     /// Nil if the request has no prompt to compare.
-    let outlook: Outlook?
+    package let outlook: Outlook?
     /// Set if the server is full, but has so much less to read that the request should wait for up to this time.
-    let waitSeconds: Double?
+    package let waitSeconds: Double?
 
     /// Returns nil if there is no option.
-    init?(among options: [Option], for request: ServerPool.Request, now: UInt64) {
-        let outlooks =
-            request.prompt.map { prompt in options.map { Optional($0.work.outlook(for: prompt, now: now)) } } ?? []
-        let estimator = request.prompt.map { WorkEstimator($0, answerTokens: request.answerTokens, among: outlooks) }
+    ///
+    /// - Parameter mayWait: whether the request may wait for a full server that has its prompt cached.
+    package init?(among options: [Option], prompt: PromptPrefixes?, answerTokens: Int, mayWait: Bool, now: UInt64) {
+        let outlooks = prompt.map { prompt in options.map { Optional($0.work.outlook(for: prompt, now: now)) } } ?? []
+        let estimator = prompt.map { WorkEstimator($0, answerTokens: answerTokens, among: outlooks) }
         let estimates = outlooks.compactMap { $0.flatMap { estimator?.estimate($0) } }
+        let recentNewTokens = outlooks.reduce(1) { $0 + ($1?.recentNewTokens ?? 0) }
+        let displacementWeight = prompt?.prefixes.isEmpty == false ? Self.displacementWeight : 0
         func cachedTokens(_ index: Int) -> Int { estimates.isEmpty ? 0 : estimates[index].cachedTokens }
         let cachedWhereReady = options.indices.lazy.filter { options[$0].canBegin }.map(cachedTokens).max()
         /// A server of a lower tier wins, whatever it costs.
@@ -57,16 +76,18 @@ struct ServerChoice {
         func cost(_ index: Int) -> Double {
             let besideRows = options[index].isLeftToRows ? Self.besideRowsSeconds : 0
             let occupancy = options[index].occupancy * Self.occupancySeconds + besideRows
-            guard let estimator else { return occupancy }
-            return occupancy + estimates[index].costSeconds
-                - (index == estimator.familiar ? estimates[index].marginSeconds : 0)
+            guard let estimator, let outlook = outlooks[index] else { return occupancy }
+            let estimate = estimates[index]
+            let displacement = estimate.newTextSeconds * displacementWeight * outlook.recentNewTokens / recentNewTokens
+            let margin = index == estimator.familiar ? estimate.marginSeconds : 0
+            return occupancy + estimate.costSeconds + displacement - margin
         }
         guard let ready = options.indices.min(by: { (tier($0), cost($0)) < (tier($1), cost($1)) }) else {
             return nil
         }
         var chosen = ready
         var chosenCost = cost(ready)
-        for index in estimates.indices where request.mayWait && options[index].isFull && !options[index].isAvoided {
+        for index in estimates.indices where mayWait && options[index].isFull && !options[index].isAvoided {
             let position = options[index].taken + 1 - options[index].slots
             let wait = estimates[index].serviceSeconds * Double(position) / Double(options[index].slots)
             guard wait < estimates[ready].patienceSeconds, wait + cost(index) < chosenCost else { continue }
@@ -76,5 +97,26 @@ struct ServerChoice {
         member = options[chosen].member
         outlook = outlooks.isEmpty ? nil : outlooks[chosen]
         waitSeconds = chosen == ready ? nil : min(estimates[ready].patienceSeconds, Self.maxWaitSeconds)
+    }
+
+    /// Notes which servers can begin a request. While a batch runs, chat keeps to the first few, and so leaves the others to the rows.
+    package static func applyPaces(to options: inout [Option], forRow isRow: Bool, now: UInt64) {
+        var chatLoad = 0.0
+        var hasRows = false
+        for index in options.indices {
+            options[index].pacer?.pace.withLock { pace in
+                options[index].canBegin = pace.roomTokens(forRow: isRow, now: now) > 0
+                options[index].isKeptForChat = isRow && pace.hasChat && !options[index].canBegin
+                chatLoad += pace.chatLoad(now: now)
+                if pace.hasRows { hasRows = true }
+            }
+        }
+        guard !isRow, hasRows else { return }
+        let chatServers = max(Int(min(chatLoad, Double(options.count)).rounded(.up)), 1)
+        for index in options.indices {
+            options[index].isLeftToRows = index >= chatServers
+            // A short wait at a server for chat is better than slow tokens beside the rows.
+            if index < chatServers { options[index].canBegin = true }
+        }
     }
 }
