@@ -31,7 +31,7 @@ prepare_part() { # name
 
 run_part() { # name
     case $1 in
-    unit-tests) for_unit_tests swift_build --build-tests && swift_test for_unit_tests ;;
+    unit-tests) for_unit_tests swift_build --build-tests && (export IDLING_SEEDS=1000 && swift_test for_unit_tests) ;;
     turns-on-slurm) scripts/check-slurm -k six_real_models ;;
     turns-on-pbs) check_pbs -k six_real_models ;;
     turns-on-one-machine) scripts/check-vllm --all -k test_turns.py ;;

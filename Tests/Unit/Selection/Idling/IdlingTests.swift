@@ -1,0 +1,33 @@
+import FoundationEssentials
+import Testing
+
+@Suite struct IdlingTests {
+    private static let firstSeeds: Range<UInt64> = 0..<40
+
+    /// `IDLING_SEEDS=N` searches that many seeds from a random one on.
+    private static let seeds: Range<UInt64> = {
+        guard let count = ProcessInfo.processInfo.environment["IDLING_SEEDS"].flatMap({ UInt64($0) }) else {
+            return firstSeeds
+        }
+        let first = UInt64.random(in: 0..<1_000_000_000)
+        return first..<first + count
+    }()
+
+    private func rule(seed: UInt64, with oldRule: IdlingWorld.OldRule? = nil) -> IdlingRule {
+        var world = IdlingWorld(seed: seed, with: oldRule)
+        world.run()
+        return world.rule
+    }
+
+    @Test func noServerIdlesWhileRequestsWait() {
+        for seed in Self.seeds {
+            let rule = rule(seed: seed)
+            #expect(rule.checkedWaits > 0, "seed \(seed)")
+            #expect(rule.breaches.count == 0, "seed \(seed): \(rule.breaches.prefix(1)) in \(RandomHistory(seed: seed))")
+        }
+    }
+
+    @Test(arguments: IdlingWorld.OldRule.allCases) func theSearchFindsTheFaultsOfOldRules(_ oldRule: IdlingWorld.OldRule) {
+        #expect(Self.firstSeeds.contains { !rule(seed: $0, with: oldRule).breaches.isEmpty })
+    }
+}

@@ -1,0 +1,353 @@
+import Base
+import Gossip
+
+@testable import Selection
+
+/// Plays one history with the nodes' own choice of sites and servers, their pace and their moves. Their queues are first come, first served.
+struct IdlingWorld {
+    /// The rules of release 0.4.0 that can be put back from outside, to show that the search finds their faults.
+    enum OldRule: CaseIterable {
+        case ignoresOutsideLoad
+        case slowStartBans
+    }
+
+    private struct Server {
+        let site: Int
+        var engine: SteppingServer
+        let pacer = Pacer(work: WorkTracker(), batchShare: 0)
+        /// The latest prompt of each conversation that it has cached, oldest first.
+        var cache: [(conversation: Int, tokens: Int)] = []
+        var requests: Set<Int> = []
+        var firstStallSeconds = 0.0
+        var stalledUntil = 0.0
+        var downUntil = 0.0
+        var outsideLoad = 0.0..<0.0
+
+        /// - Returns: how many of the tokens were cached.
+        mutating func cachePrompt(of conversation: Int, tokens: Int) -> Int {
+            let cached = cache.first { $0.conversation == conversation }?.tokens ?? 0
+            cache.removeAll { $0.conversation == conversation }
+            cache.append((conversation, tokens))
+            while cache.reduce(0, { $0 + $1.tokens }) > SteppingServer.memoryTokens / 2 { cache.removeFirst() }
+            return cached
+        }
+    }
+
+    private struct Site {
+        /// As the entry node knows it.
+        let candidate: Candidate
+        var queue: [Int] = []
+        var stalledUntil = 0.0
+    }
+
+    private struct Request {
+        let client: Int
+        let conversation: Int
+        let prompt: PromptPrefixes
+        let answerTokens: Int
+        var attempts = AttemptPlan()
+        /// When the current attempt began.
+        var sentAt = 0.0
+        var moves = 0
+        var site = 0
+        var atEntry: TrackedRequest?
+        var atServer: (work: TrackedRequest, ticket: ServerPace.Ticket)?
+    }
+
+    private static let tickSeconds = 0.01
+    private static let ticksPerPoll = 100
+    private static let ticksPerMove = 50
+    private static let slotsPerServer = 256
+    private static let failureDelaySeconds = 1.0
+    private static let turnTokens = 512
+    private static let blockTokens = 256
+    private static let outsideQueue = 24
+
+    private let history: RandomHistory
+    private let oldRule: OldRule?
+    private let choice: Choice
+    private let index = PrefixIndex(capacity: 1 << 14, secret: 1)
+    private var random: SplitMix64
+    private var servers: [Server]
+    private var sites: [Site]
+    private var requests: [Request] = []
+    private var turnsTaken: [Int]
+    /// Requests that are tried again at some time, and whether their site has failed them.
+    private var retries: [(at: Double, request: Int, hasFailed: Bool)] = []
+    private var seconds = 0.0
+    private(set) var rule: IdlingRule
+
+    private var now: UInt64 { Self.nanoseconds(seconds) }
+
+    private static func nanoseconds(_ seconds: Double) -> UInt64 { UInt64((seconds + 1) * 1e9) }
+
+    init(seed: UInt64, with oldRule: OldRule? = nil) {
+        history = RandomHistory(seed: seed)
+        self.oldRule = oldRule
+        var settings = Choice.Settings()
+        if oldRule == .slowStartBans { settings.maxSlowStartSeconds = nil }
+        choice = Choice(settings: settings)
+        random = SplitMix64(seed: seed)
+        servers = zip(history.sites, history.slowness).map { Server(site: $0, engine: SteppingServer(slowness: $1)) }
+        sites = (0..<history.siteCount).map { site in
+            let candidate = Candidate(
+                node: NodeID(site: "s\(site)", node: "n1"), isLocal: site == 0, nodeState: .alive, isDraining: false,
+                variant: Variant(id: "m", state: .running, backend: "simulated"), load: LiveLoad())
+            candidate.load.setRoundTrip(seconds: 0.02)
+            return Site(candidate: candidate)
+        }
+        turnsTaken = Array(repeating: 0, count: history.clients)
+        rule = IdlingRule(serverCount: servers.count)
+    }
+
+    mutating func run() {
+        var faults = history.faults.sorted { $0.at > $1.at }
+        for tick in 0..<Int(RandomHistory.seconds / Self.tickSeconds) {
+            seconds = Double(tick) * Self.tickSeconds
+            while let next = faults.last, next.at <= seconds { begin(faults.removeLast().fault) }
+            if tick % Self.ticksPerPoll == 0 { poll() }
+            if tick % Self.ticksPerMove == 0 { moveQueuedRequests() }
+            if tick < history.clients { ask(client: tick) }
+            retryDueRequests()
+            for server in servers.indices { step(server) }
+            for site in sites.indices { admitQueued(at: site) }
+        }
+    }
+
+    // MARK: Faults
+
+    private mutating func begin(_ fault: RandomHistory.Fault) {
+        switch fault {
+        case .slowFirstAnswer(let server, let duration): servers[server].firstStallSeconds = duration
+        case .stall(let server, let duration): stall(server, for: duration)
+        case .outsideLoad(let server, let duration): servers[server].outsideLoad = seconds..<seconds + duration
+        case .siteStall(let site, let duration): sites[site].stalledUntil = seconds + duration
+        case .outage(let server, let duration):
+            // A site without servers would be another model state, which the studies cover.
+            guard liveServers(at: servers[server].site).count > 1 else { return }
+            for request in servers[server].requests.sorted() {
+                leave(server, request, usage: TrackedRequest.Usage())
+                sites[servers[server].site].queue.append(request)
+                requests[request].sentAt = seconds
+            }
+            servers[server] = Server(site: servers[server].site, engine: SteppingServer(slowness: history.slowness[server]))
+            servers[server].downUntil = seconds + duration
+        }
+    }
+
+    private mutating func stall(_ server: Int, for duration: Double) {
+        servers[server].stalledUntil = seconds + duration
+        servers[server].engine.stall(until: seconds + duration)
+    }
+
+    private func liveServers(at site: Int) -> [Int] {
+        servers.indices.filter { servers[$0].site == site && servers[$0].downUntil <= seconds }
+    }
+
+    // MARK: The entry node
+
+    private mutating func ask(client: Int) {
+        let turn = turnsTaken[client] % history.turns
+        let conversation = (turnsTaken[client] / history.turns) * history.clients + client
+        turnsTaken[client] += 1
+        let tokens = history.promptTokens + turn * Self.turnTokens
+        var builder = PromptPrefixes.Builder(for: index)
+        for block in 0..<tokens / Self.blockTokens {
+            if block == history.promptTokens / Self.blockTokens { builder.endOpening() }
+            withUnsafeBytes(of: conversation) { builder.append($0) }
+        }
+        let prompt = PromptPrefixes(builder, tokens: tokens)
+        let answerTokens = Int.random(in: 10...120, using: &random)
+        requests.append(Request(client: client, conversation: conversation, prompt: prompt, answerTokens: answerTokens))
+        route(requests.count - 1)
+    }
+
+    private func needs(of request: Int) -> RequestNeeds {
+        var needs = RequestNeeds(model: "m")
+        needs.promptTokens = Int(requests[request].prompt.tokens)
+        needs.answerTokens = requests[request].answerTokens
+        return needs
+    }
+
+    private mutating func route(_ request: Int) {
+        report(site: 0)
+        let candidates = sites.map(\.candidate)
+        var needs = needs(of: request)
+        var loads = candidates.loads
+        let pool = chooseServer(for: request, at: 0)?.outlook
+        choice.estimateWork(of: requests[request].prompt, at: candidates, pool: pool, for: &needs, &loads, now: now)
+        let step = requests[request].attempts.next(choice, candidates, loads.span, for: needs, now: now, random: &random)
+        let site = step?.index ?? 0
+        requests[request].site = site
+        requests[request].sentAt = seconds
+        if site != 0 {
+            candidates[site].load.recordStart(now: now)
+            requests[request].atEntry = candidates[site].load.work.begin(requests[request].prompt, isStream: true, now: now)
+        }
+        if sites[site].stalledUntil > seconds {
+            retries.append((seconds + Self.failureDelaySeconds, request, true))
+        } else {
+            sites[site].queue.append(request)
+            admitQueued(at: site)
+        }
+    }
+
+    private mutating func retryDueRequests() {
+        let due = retries.filter { $0.at <= seconds }
+        retries.removeAll { $0.at <= seconds }
+        for (_, request, hasFailed) in due {
+            let site = requests[request].site
+            endAttempt(of: request)
+            if hasFailed {
+                sites[site].candidate.load.failed(now: now, startedAt: Self.nanoseconds(requests[request].sentAt))
+                requests[request].attempts.failed(site, isUnreached: true)
+            }
+            route(request)
+        }
+    }
+
+    private mutating func endAttempt(of request: Int, usage: TrackedRequest.Usage? = nil) {
+        guard let tracked = requests[request].atEntry.take() else { return }
+        tracked.end(usage ?? TrackedRequest.Usage(), now: now)
+        sites[requests[request].site].candidate.load.ended(reported: usage != nil)
+    }
+
+    private mutating func moveQueuedRequests() {
+        for source in sites.indices {
+            for target in sites.indices where target != source {
+                let count = QueueMove.count(waiting: sites[source].queue.count, to: sites[target].candidate.load.sample())
+                let moving = Set(sites[source].queue.reversed().filter(mayMove).prefix(count))
+                sites[source].queue.removeAll(where: moving.contains)
+                for request in moving.sorted() {
+                    requests[request].moves += 1
+                    retries.append((seconds, request, false))
+                }
+            }
+        }
+    }
+
+    private func mayMove(_ request: Int) -> Bool {
+        let needs = needs(of: request)
+        return QueueMove.isAllowed(needs, moves: requests[request].moves)
+            && QueueMove.isDue(needs, waitedSeconds: seconds - requests[request].sentAt, settings: choice.settings)
+    }
+
+    // MARK: A site
+
+    private func report(site: Int) {
+        let live = liveServers(at: site)
+        let load = sites[site].candidate.load
+        let slots = live.count * Self.slotsPerServer
+        let running = live.reduce(0) { $0 + servers[$1].requests.count }
+        guard site != 0 else { return load.set(slots: slots, running: running, waiting: sites[site].queue.count) }
+        load.update(slots: slots, running: running, waiting: sites[site].queue.count, now: now)
+        if let work = WorkTracker.report(on: live.map { servers[$0].pacer.work }, now: now) {
+            load.work.apply(work, now: now)
+        }
+    }
+
+    private func poll() {
+        for server in servers where server.downUntil <= seconds {
+            let engine = server.engine
+            let report = ServerPace.Report(
+                running: engine.running.count, waiting: engine.waiting.count, memoryShare: engine.memoryShare)
+            server.pacer.pace.withLock { $0.onPoll(report, now: now) }
+            if oldRule != .ignoresOutsideLoad { server.pacer.work.observe(report, ownRequests: server.requests.count) }
+        }
+        for site in sites.indices where sites[site].stalledUntil <= seconds { report(site: site) }
+    }
+
+    private func chooseServer(for request: Int, at site: Int) -> ServerChoice? {
+        var options = liveServers(at: site).map { server in
+            let taken = servers[server].requests.count
+            return ServerChoice.Option(
+                member: server, work: servers[server].pacer.work, pacer: servers[server].pacer, slots: Self.slotsPerServer,
+                taken: taken, occupancy: Double(taken) / Double(Self.slotsPerServer))
+        }
+        ServerChoice.applyPaces(to: &options, forRow: false, now: now)
+        return ServerChoice(
+            among: options, prompt: requests[request].prompt, answerTokens: requests[request].answerTokens, mayWait: false,
+            now: now)
+    }
+
+    private mutating func admitQueued(at site: Int) {
+        let pacers = liveServers(at: site).map { servers[$0].pacer }
+        func canBegin(_ pacer: Pacer) -> Bool { pacer.pace.withLock { $0.roomTokens(forRow: false, now: now) > 0 } }
+        while let request = sites[site].queue.first, pacers.contains(where: canBegin),
+            let server = chooseServer(for: request, at: site)?.member
+        {
+            sites[site].queue.removeFirst()
+            send(request, to: server)
+        }
+        for pacer in pacers { pacer.work.setQueue(requests: Double(sites[site].queue.count) / Double(pacers.count)) }
+    }
+
+    // MARK: A server
+
+    private mutating func send(_ request: Int, to server: Int) {
+        let details = requests[request]
+        let pacer = servers[server].pacer
+        let work = pacer.work.begin(details.prompt, isStream: true, now: now)
+        let paced = ServerPace.Request(tokens: work.uncachedTokens, isStream: true)
+        requests[request].atServer = (work, pacer.pace.withLock { $0.begin(paced, now: now) })
+        let tokens = Int(details.prompt.tokens)
+        let cached = servers[server].cachePrompt(of: details.conversation, tokens: tokens)
+        servers[server].requests.insert(request)
+        servers[server].engine.add(
+            SteppingServer.Sequence(
+                request: request, promptTokens: tokens, unreadTokens: tokens - cached,
+                unwrittenTokens: details.answerTokens))
+        guard servers[server].firstStallSeconds > 0 else { return }
+        stall(server, for: servers[server].firstStallSeconds)
+        servers[server].firstStallSeconds = 0
+    }
+
+    private mutating func leave(_ server: Int, _ request: Int, usage: TrackedRequest.Usage) {
+        servers[server].requests.remove(request)
+        guard let (work, ticket) = requests[request].atServer.take() else { return }
+        work.end(usage, now: now)
+        servers[server].pacer.pace.withLock { $0.end(ticket, now: now) }
+    }
+
+    private mutating func step(_ server: Int) {
+        while servers[server].outsideLoad.contains(seconds), servers[server].engine.waiting.count < Self.outsideQueue {
+            servers[server].engine.add(
+                SteppingServer.Sequence(request: nil, promptTokens: 2000, unreadTokens: 2000, unwrittenTokens: 30))
+        }
+        for event in servers[server].engine.advance(to: seconds) { handle(event, at: server) }
+        let state = servers[server]
+        let unavailableUntil = max(state.stalledUntil, state.downUntil, sites[state.site].stalledUntil)
+        if !state.engine.isIdle || unavailableUntil > seconds { rule.noteBusy(server, at: seconds) }
+    }
+
+    /// Another client's queue takes two polls to show, and a report to reach the entry node.
+    private func wasSentBeforeOutsideLoadShowed(_ request: Int, to server: Int) -> Bool {
+        let load = servers[server].outsideLoad
+        let delay = Double(3 * Self.ticksPerPoll) * Self.tickSeconds
+        return !load.isEmpty && seconds >= load.lowerBound && requests[request].sentAt < load.lowerBound + delay
+    }
+
+    private mutating func handle(_ event: SteppingServer.Event, at server: Int) {
+        switch event {
+        case .began(let request):
+            let tokens = Int(requests[request].prompt.tokens)
+            guard !wasSentBeforeOutsideLoadShowed(request, to: server) else { return }
+            // A request cannot be recalled from a server that stalls, so its wait counts from the end of that.
+            let since = max(requests[request].sentAt, servers[server].stalledUntil)
+            rule.check(
+                waitFrom: since, to: seconds, readingSeconds: servers.map { $0.engine.readingSeconds(tokens: tokens) })
+        case .firstToken(let request):
+            guard let (work, ticket) = requests[request].atServer else { return }
+            work.answerBegan(now: now)
+            servers[server].pacer.pace.withLock { $0.onFirstToken(of: ticket, now: now) }
+            requests[request].atEntry?.answerBegan(now: now)
+            report(site: servers[server].site)
+        case .ended(let request):
+            let usage = TrackedRequest.Usage(answerTokens: requests[request].answerTokens)
+            leave(server, request, usage: usage)
+            endAttempt(of: request, usage: usage)
+            sites[servers[server].site].candidate.load.succeeded(now: now)
+            ask(client: requests[request].client)
+        }
+    }
+}
