@@ -12,7 +12,9 @@ import time
 from testkit.inference.caching_server import CHAT, MODEL
 
 BATCH_POLL_SECONDS = 0.5
-USER_TOKENS = [hashlib.sha256(f"user{number}".encode()).hexdigest() for number in range(41)]
+#: User 0 has the batches and bursts, and the next forty chat. Only a team needs more.
+CHAT_USERS = 40
+USER_TOKENS = [hashlib.sha256(f"user{number}".encode()).hexdigest() for number in range(200)]
 
 
 @dataclasses.dataclass

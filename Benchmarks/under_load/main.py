@@ -23,7 +23,7 @@ from testkit.processes import release_ports
 from testkit.rigs.harness import PROGRAM
 
 from .routers import ROUTERS, ROUTERS_WITH_BATCHES, Setup
-from .works import DEFAULT_SERVERS, WORKS, Figures, Run
+from .works import DEFAULT_SERVERS, WORKS, Figures, Run, Work
 
 LAG_INTERVAL_SECONDS = 0.05
 
@@ -34,7 +34,7 @@ def parse_options() -> argparse.Namespace:
     parser.add_argument("--router", nargs="+", choices=ROUTERS, default=list(ROUTERS))
     parser.add_argument("--work", nargs="+", choices=WORKS, default=list(WORKS))
     parser.add_argument("--servers", type=positive_integer, default=DEFAULT_SERVERS, help="the load grows with them")
-    parser.add_argument("--seed", type=int, default=0, help="picks texts, lengths and pauses")
+    parser.add_argument("--seed", nargs="+", type=int, default=[0], help="each picks texts, lengths and pauses")
     parser.add_argument("--jobs", type=positive_integer, default=1, help="measurements at a time")
     return parser.parse_args()
 
@@ -47,19 +47,21 @@ async def record_lags(lags: list[float]) -> None:
         lags.append(time.monotonic() - due)
 
 
-async def perform(options: argparse.Namespace, work: str, router: str, folder: pathlib.Path) -> Figures:
+async def perform(options: argparse.Namespace, work: str, router: str, seed: int, folder: pathlib.Path) -> Figures:
     servers = [SteppingServer() for _ in range(options.servers)]
     with contextlib.ExitStack() as stack:
         stack.callback(release_ports)
         for server in servers:
             stack.callback((await server.start()).close)
-        setup = Setup(options.program, [server.port for server in servers], WORKS[work].limits, folder, stack)
-        port = await asyncio.to_thread(ROUTERS[router], setup)
+        details = WORKS[work]
+        setup = Setup(options.program, [server.port for server in servers], details.limits, folder, stack,
+                      details.model, details.entries)
+        ports = await asyncio.to_thread(ROUTERS[router], setup)
         await asyncio.sleep(SETTLE_SECONDS)
-        run = Run(port, servers, has_batches=router in ROUTERS_WITH_BATCHES, seed=options.seed)
+        run = Run(ports, servers, router in ROUTERS_WITH_BATCHES, seed, details.is_sticky)
         lags: list[float] = []
         run.spawn(record_lags(lags))
-        figures = await WORKS[work].perform(run)
+        figures = await details.perform(run)
         for task in run.tasks:
             task.cancel()
         await asyncio.gather(*run.tasks, return_exceptions=True)
@@ -67,14 +69,21 @@ async def perform(options: argparse.Namespace, work: str, router: str, folder: p
             "p99LagSeconds": round(sorted(lags)[len(lags) * 99 // 100], 3)}
 
 
-def measure(options: argparse.Namespace, case: tuple[str, str]) -> Figures:
-    work, router = case
+def measure(options: argparse.Namespace, case: tuple[str, str, int]) -> Figures:
+    work, router, seed = case
     # A full collection would stall the servers.
     gc.disable()
     with tempfile.TemporaryDirectory(prefix="load-") as folder:
-        figures = asyncio.run(perform(options, work, router, pathlib.Path(folder)))
+        figures = asyncio.run(perform(options, work, router, seed, pathlib.Path(folder)))
     gc.collect()
-    return {"work": work, "router": router, "servers": options.servers, "seed": options.seed, **figures}
+    return {"work": work, "router": router, "servers": options.servers, "seed": seed, **figures}
+
+
+def applies(work: Work, router: str) -> bool:
+    """One pool has one node, and only nodes have a model's settings."""
+    if router == "pool":
+        return work.entries == 1
+    return router == "sites" or not work.model
 
 
 def raise_file_limit() -> None:
@@ -85,7 +94,8 @@ def raise_file_limit() -> None:
 def main() -> None:
     options = parse_options()
     raise_file_limit()
-    cases = itertools.product(options.work, options.router)
+    cases = [(work, router, seed) for work, router, seed in itertools.product(options.work, options.router, options.seed)
+             if applies(WORKS[work], router)]
     with concurrent.futures.ProcessPoolExecutor(options.jobs) as processes:
         for figures in processes.map(functools.partial(measure, options), cases):
             print(json.dumps(figures), flush=True)

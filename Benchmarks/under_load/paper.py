@@ -24,7 +24,7 @@ from testkit.inference.stepping_server import SteppingServer
 from testkit.processes import release_ports
 from testkit.rigs.harness import PROGRAM
 
-from .client import USER_TOKENS, chat_body, run_batch
+from .client import CHAT_USERS, chat_body, run_batch
 from .main import raise_file_limit
 from .paper_server import HARDWARE
 from .paper_ways import WAYS
@@ -61,7 +61,7 @@ async def at_rate(per_second: float, run: Run) -> Figures:
 async def sessions(run: Run) -> Figures:
     async def converse(session: int) -> None:
         for turn in range(REQUESTS_OF_SESSION):
-            await run.ask("paper", session % len(USER_TOKENS), *short_chat(run, turn * SESSIONS + session))
+            await run.ask("paper", session % (CHAT_USERS + 1), *short_chat(run, turn * SESSIONS + session))
 
     await asyncio.gather(*map(converse, range(SESSIONS)))
     return figures(run)
@@ -105,7 +105,7 @@ async def perform(experiment: Experiment, way: str, seed: int, folder: pathlib.P
             stack.callback((await server.start()).close)
         setup = Setup(PROGRAM, [server.port for server in servers], {}, folder, stack)
         port = await asyncio.to_thread(WAYS[way], setup)
-        return await experiment.perform(Run(port, servers, has_batches=True, seed=seed))
+        return await experiment.perform(Run([port], servers, has_batches=True, seed=seed))
 
 
 def measure(seed: int, case: tuple[str, str]) -> Figures:

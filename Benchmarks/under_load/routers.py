@@ -27,6 +27,9 @@ class Setup:
     folder: pathlib.Path
     #: Stops all that was started.
     stack: contextlib.ExitStack
+    #: As in `Work`.
+    model: dict[str, str] = dataclasses.field(default_factory=dict)
+    entries: int = 1
 
 
 def tokens() -> list[dict[str, str]]:
@@ -40,20 +43,27 @@ def api_port(node: Node) -> int:
     return int(node.api.rpartition(":")[2])
 
 
-def start_nodes(setup: Setup, site_count: int) -> int:
+def start_nodes(setup: Setup, site_count: int) -> list[int]:
     sites = SITES[:min(site_count, len(setup.server_ports))]
     pools = {site: [f"{url(port)}/v1" for port in setup.server_ports[index::len(sites)]]
              for index, site in enumerate(sites)}
     nodes = PooledSites(setup.folder, pools, programs=dict.fromkeys(sites, setup.program), tokens=tokens(),
-                        limits=setup.limits, routing={"policy": "best"})
+                        model_settings=setup.model, limits=setup.limits, routing={"policy": "best"})
     setup.stack.callback(close_quietly, nodes)
-    return api_port(nodes.nodes[0])
+    return [api_port(node) for node in nodes.nodes[:setup.entries]]
 
 
-#: Each returns the port at which users enter.
-ROUTERS: dict[str, Callable[[Setup], int]] = {
-    "nginx": lambda setup: run_nginx(setup.server_ports, setup.folder, setup.stack),
-    "smg": lambda setup: run_smg(setup.server_ports, setup.folder, setup.stack),
+def start_routers(setup: Setup, start: Callable[[list[int], pathlib.Path, contextlib.ExitStack], int]) -> list[int]:
+    folders = [setup.folder / str(number) for number in range(setup.entries)]
+    for folder in folders:
+        folder.mkdir()
+    return [start(setup.server_ports, folder, setup.stack) for folder in folders]
+
+
+#: Each returns the ports at which users enter.
+ROUTERS: dict[str, Callable[[Setup], list[int]]] = {
+    "nginx": lambda setup: start_routers(setup, run_nginx),
+    "smg": lambda setup: start_routers(setup, run_smg),
     "pool": lambda setup: start_nodes(setup, site_count=1),
     "sites": lambda setup: start_nodes(setup, site_count=len(SITES)),
 }

@@ -11,12 +11,13 @@ import math
 import random
 import statistics
 import time
+import zlib
 from collections.abc import Awaitable, Callable, Coroutine
 
 from testkit.inference.stepping_engine import BYTES_PER_TOKEN
 from testkit.inference.stepping_server import SteppingServer
 
-from .client import USER_TOKENS, Answer, ask, call, chat_body, upload_rows
+from .client import CHAT_USERS, USER_TOKENS, Answer, ask, call, chat_body, upload_rows
 
 Figures = dict[str, object]
 
@@ -30,8 +31,13 @@ GOOD_SECONDS = 5
 
 
 class Run:
-    def __init__(self, port: int, servers: list[SteppingServer], has_batches: bool, seed: int):
-        self.port = port
+    def __init__(self, ports: list[int], servers: list[SteppingServer], has_batches: bool, seed: int,
+                 is_sticky: bool = False):
+        """Requests go to `ports` in turn, or if `is_sticky` always to the same one for a conversation."""
+        self.ports = ports
+        self.port = ports[0]
+        self.is_sticky = is_sticky
+        self.turns = itertools.count()
         self.servers = servers
         self.has_batches = has_batches
         self.seed = seed
@@ -60,7 +66,8 @@ class Run:
     async def ask(self, group: str, user: int, texts: list[str], tokens: int, is_stream: bool = True) -> bool:
         answer = Answer(time.monotonic(), tokens)
         self.answers[group].append(answer)
-        await ask(self.port, user, chat_body(texts, tokens, is_stream), answer)
+        number = zlib.crc32(texts[1].encode()) if self.is_sticky else next(self.turns)
+        await ask(self.ports[number % len(self.ports)], user, chat_body(texts, tokens, is_stream), answer)
         return answer.failure is None
 
     def asked_after(self, group: str, seconds: float) -> list[Answer]:
@@ -102,7 +109,7 @@ async def questions(run: Run, per_second: float, seconds: float, median_tokens: 
             return
         await run.until(moment)
         question = run.text(lognormal(draws, median_tokens, 0.9, 16_000), "question", number)
-        user = 1 + number % (len(USER_TOKENS) - 1)
+        user = 1 + number % CHAT_USERS
         run.spawn(run.ask("chat", user, ["Be helpful.", question], lognormal(draws, 170, 0.6, 800)))
 
 
@@ -153,22 +160,48 @@ async def batch(run: Run) -> Figures:
     return {"chat": summary(run.asked_after("chat", 10)), "rowsPerSecond": rows_per_second}
 
 
-async def agent(run: Run, number: int) -> None:
-    """Each turn adds a tool's result. A failed turn is repeated."""
-    draws = run.draws("agent", number)
-    texts = [run.text(5000, "instructions"), run.text(6000, "task", number)]
-    await asyncio.sleep(draws.uniform(0, 8))
-    for turn in itertools.count():
-        tokens = draws.randint(30, 170)
-        while not await run.ask("agents", 0, texts, tokens):
-            await asyncio.sleep(1)
-        texts += [run.text(tokens, "call", number, turn), run.text(draws.uniform(400, 3200), "result", number, turn)]
-        await asyncio.sleep(draws.expovariate(2))
+@dataclasses.dataclass(frozen=True)
+class Agents:
+    """Agents with common instructions and a task each. Each turn adds a tool's result."""
+
+    count: int
+    turns: int
+    instruction_tokens: int
+    task_tokens: int
+    result_tokens: int
+    pause_seconds: float
+    has_own_users: bool = False
+
+    async def run_one(self, run: Run, number: int) -> None:
+        """A failed turn is repeated."""
+        draws = run.draws("agent", number)
+        user = number % len(USER_TOKENS) if self.has_own_users else 0
+        texts = [run.text(self.instruction_tokens, "instructions"), run.text(self.task_tokens, "task", number)]
+        await asyncio.sleep(draws.uniform(0, 8))
+        for turn in range(self.turns):
+            tokens = draws.randint(30, 170)
+            while not await run.ask("agents", user, texts, tokens):
+                await asyncio.sleep(1)
+            result = run.text(self.result_tokens * draws.uniform(0.2, 1.6), "result", number, turn)
+            texts += [run.text(tokens, "call", number, turn), result]
+            await asyncio.sleep(draws.expovariate(1 / self.pause_seconds))
+
+    async def perform(self, run: Run) -> Figures:
+        await asyncio.gather(*(self.run_one(run, number) for number in range(round(run.scaled(self.count)))))
+        return {"agents": summary(run.answers["agents"])}
+
+
+ONE_USERS_AGENTS = Agents(count=96, turns=12, instruction_tokens=5000, task_tokens=3000, result_tokens=1000,
+                          pause_seconds=2)
+TEAM = Agents(count=96, turns=10, instruction_tokens=16_000, task_tokens=500, result_tokens=1000, pause_seconds=2,
+              has_own_users=True)
+#: Their contexts outgrow the KV memory.
+HEAVY_AGENTS = Agents(count=200, turns=1000, instruction_tokens=5000, task_tokens=6000, result_tokens=2000,
+                      pause_seconds=0.5)
 
 
 async def heavy(run: Run) -> Figures:
-    for number in range(round(run.scaled(200))):
-        run.spawn(agent(run, number))
+    run.spawn(HEAVY_AGENTS.perform(run))
     await questions(run, 4, 80)
     await run.until(88)
     turns = sum(answer.ended_at is not None for answer in run.answers["agents"])
@@ -200,6 +233,11 @@ async def burst(run: Run) -> Figures:
 class Work:
     perform: Callable[[Run], Awaitable[Figures]]
     limits: dict[str, int] = dataclasses.field(default_factory=dict)
+    #: Further settings of the model.
+    model: dict[str, str] = dataclasses.field(default_factory=dict)
+    #: The routers, or the sites, at which requests enter.
+    entries: int = 1
+    is_sticky: bool = False
 
 
 WORKS = {
@@ -209,4 +247,9 @@ WORKS = {
     "heavy": Work(heavy),
     "overload": Work(overload, limits={"queueSeconds": 3}),
     "burst": Work(burst),
+    "agents": Work(ONE_USERS_AGENTS.perform),
+    "two-entries": Work(ONE_USERS_AGENTS.perform, entries=2),
+    "sticky": Work(ONE_USERS_AGENTS.perform, entries=2, is_sticky=True),
+    "team": Work(TEAM.perform),
+    "team-shared": Work(TEAM.perform, model={"promptCache": "all"}),
 }
