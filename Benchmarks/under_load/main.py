@@ -94,8 +94,8 @@ def raise_file_limit() -> None:
 def main() -> None:
     options = parse_options()
     raise_file_limit()
-    cases = [(work, router, seed) for work, router, seed in itertools.product(options.work, options.router, options.seed)
-             if applies(WORKS[work], router)]
+    combinations = itertools.product(options.work, options.router, options.seed)
+    cases = [(work, router, seed) for work, router, seed in combinations if applies(WORKS[work], router)]
     with concurrent.futures.ProcessPoolExecutor(options.jobs) as processes:
         for figures in processes.map(functools.partial(measure, options), cases):
             print(json.dumps(figures), flush=True)

@@ -1,4 +1,4 @@
-"""Which server of a site, and which of its ranks, gets a request: by others' load, by its adapters, and by all that it reads."""
+"""Which server, and which of its ranks, gets a request: by others' load, by adapter, and by all that it reads."""
 
 import collections
 import concurrent.futures
@@ -195,9 +195,10 @@ def test_a_conversation_keeps_its_rank_whatever_its_client_says(start):
             turns.append({"role": "user", "content": text((name, turn), 500)})
             node.ask(messages=turns, headers={"X-Data-Parallel-Rank": "9"}).raise_for_status()
             turns.append({"role": "assistant", "content": "word"})
-        ranks.append({rank for arrival in engine.arrivals[-3:] for rank in arrival.headers.get_all("X-Data-Parallel-Rank")})
+        ranks.append({",".join(arrival.headers.get_all("X-Data-Parallel-Rank")) for arrival in engine.arrivals[-3:]})
     assert all(len(own) == 1 for own in ranks)
-    assert {"0", "1", "2", "3"} >= set().union(*ranks) != ranks[0]
+    used = set().union(*ranks)
+    assert len(used) > 1 and used <= {"0", "1", "2", "3"}
 
 
 def salts(node, engine):

@@ -104,7 +104,8 @@ def start_dynamo(stack, folder):
     stack.enter_context(running(frontend, f"{url}/v1/models", folder, environment))
     workers = [python, "-m", "dynamo.mocker", "--model-path", INSTALLED / "chat-model", "--model-name", UPSTREAM_MODEL,
                "--num-workers", DYNAMO_WORKERS, "--max-model-len", DYNAMO_CONTEXT_TOKENS, *planes]
-    process = stack.enter_context(subprocess.Popen(list(map(str, workers)), env={**os.environ, **OFFLINE, **environment}))
+    process = stack.enter_context(
+        subprocess.Popen(list(map(str, workers)), env={**os.environ, **OFFLINE, **environment}))
     stack.callback(process.kill)
     wait_for("the model is listed", lambda: httpx.get(f"{url}/v1/models").json()["data"], START_SECONDS)
     return url

@@ -154,7 +154,8 @@ GIVEN_UP = edit("results", words=[], error="502")
 DIFFERENT_BOOKS = edit("books", 1, served={"alpha": [1, 0, 10, 4]})
 
 LATE_BESIDE_AN_IDLE_SERVER = [
-    request(began=80), add("executions", Execution("r0", "gamma", "shared", "shared-1", 70, 85, 70.2, Outcome.ANSWERED))]
+    request(began=80),
+    add("executions", Execution("r0", "gamma", "shared", "shared-1", 70, 85, 70.2, Outcome.ANSWERED))]
 
 BROKEN = [
     ("no_server_idles", LATE_BESIDE_AN_IDLE_SERVER),

@@ -26,7 +26,8 @@ def no_server_idles(evidence: Evidence) -> Iterator[Violation]:
             continue
         for (site, model, server), executions in by_server.items():
             idle_seconds = longest_gap(executions, request.began, served_at)
-            if model == request.model and idle_seconds > limit and could_have_served(evidence, request, site, served_at):
+            is_idle = model == request.model and idle_seconds > limit
+            if is_idle and could_have_served(evidence, request, site, served_at):
                 yield Violation(f"{site}'s {server} idled for {idle_seconds:.0f} s while {request.prompt} waited",
                                 request.began, served_at, request.prompt)
 
