@@ -131,6 +131,7 @@ def test_a_script_works_once_and_its_server_outlives_the_node(sites):
         with running(script) as second:
             assert "already in use by another process" in second.communicate(timeout=SECONDS)[0]
         sites.gpu.await_jobs("serving")
+        sites.gpu.await_state("running")
         assert content(sites.gpu.ask("Hi.")) == "server Hi."
         assert "a server may not attach" in sites.gpu.log
 
