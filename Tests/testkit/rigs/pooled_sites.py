@@ -57,5 +57,5 @@ class PooledSites(Sites):
         return f"127.0.0.1:{port}"
 
     def _sees_all_sites(self, node: Node) -> bool:
-        [model] = node.read("/mesh/catalog")["models"]
+        [model] = [model for model in node.read("/mesh/catalog")["models"] if not model["sites"][0].get("parent")]
         return sum(site["state"] == "running" for site in model["sites"]) == len(self.nodes)
