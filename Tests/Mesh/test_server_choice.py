@@ -185,7 +185,7 @@ def test_a_request_leaves_an_engine_that_has_died(start, threads):
     assert answer.result(SECONDS).headers["x-mesh-site"] == "s1"
 
 
-def test_a_conversation_keeps_its_rank_whatever_its_client_says(start):
+def test_a_conversation_keeps_its_rank_unless_its_client_names_one(start):
     engine = Engine(ranks=4)
     node = start([engine])
     ranks = []
@@ -193,12 +193,14 @@ def test_a_conversation_keeps_its_rank_whatever_its_client_says(start):
         turns = []
         for turn in range(3):
             turns.append({"role": "user", "content": text((name, turn), 500)})
-            node.ask(messages=turns, headers={"X-Data-Parallel-Rank": "9"}).raise_for_status()
+            node.ask(messages=turns).raise_for_status()
             turns.append({"role": "assistant", "content": "word"})
         ranks.append({",".join(arrival.headers.get_all("X-Data-Parallel-Rank")) for arrival in engine.arrivals[-3:]})
     assert all(len(own) == 1 for own in ranks)
     used = set().union(*ranks)
     assert len(used) > 1 and used <= {"0", "1", "2", "3"}
+    node.ask(messages=turns[:-1], headers={"X-Data-Parallel-Rank": "9"}).raise_for_status()
+    assert engine.arrivals[-1].headers.get_all("X-Data-Parallel-Rank") == ["9"]
 
 
 def salts(node, engine):

@@ -297,9 +297,11 @@ public final class LocalRunner: Sendable {
 }
 
 extension InferenceRequest {
+    /// A client that names a rank itself gets that one.
     @inline(never)
     fileprivate func chooseRank(at server: InferenceServer) {
-        guard let prompt else { return }
+        let client = inFlight.client
+        guard let prompt, client.head.first(named: "x-data-parallel-rank", in: client.bytes) == nil else { return }
         attempt.rank = server.ranks.withLock { $0.begin(prompt) }
     }
 

@@ -170,7 +170,7 @@ public enum ServerFields {
 
     private static let removedHeaders: [StaticString] = [
         // vLLM, SGLang and llama.cpp.
-        "x-vllm-priority", "x-session-id", "x-data-parallel-rank", "x-sgl-supernode-peer", "x-conversation-id",
+        "x-vllm-priority", "x-session-id", "x-sgl-supernode-peer", "x-conversation-id",
         // Dynamo. Its tenant replaces the node's salt.
         "x-worker-instance-id", "x-prefill-instance-id", "x-dp-rank", "x-prefill-dp-rank", "x-tenant-id",
         // llm-d.
