@@ -6,6 +6,8 @@ struct SpeedTrial {
     private static let minPasses = 4
     /// It does not see other nodes' choices. For those, it counts the time.
     private static let minIdleTime: UInt64 = 2_000_000_000
+    /// With fewer confirmations, the time counts for the node itself too. A pool may seldom be asked.
+    private static let minConfirmations = 2
     private static let maxDoublings = 7
     /// After this time without a request, earlier confirmations no longer count.
     static let confirmationLifetime: UInt64 = 300_000_000_000
@@ -17,6 +19,8 @@ struct SpeedTrial {
     mutating func didChoose() { passes = 0 }
 
     func isDue(confirmations: Int, idleTime: UInt64) -> Bool {
+        let isYoung = confirmations < Self.minConfirmations
+        if isYoung, Self.isDueForOthers(confirmations: confirmations, idleTime: idleTime) { return true }
         let doublings = idleTime < Self.confirmationLifetime ? min(confirmations, Self.maxDoublings) : 0
         return passes > Self.minPasses << doublings
     }

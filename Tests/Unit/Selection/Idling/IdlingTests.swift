@@ -3,6 +3,7 @@ import Testing
 
 @Suite struct IdlingTests {
     private static let firstSeeds: Range<UInt64> = 0..<40
+    private static let seedsThatFailed: [UInt64] = [700_048]
 
     /// `IDLING_SEEDS=N` searches that many seeds from a random one on.
     private static let seeds: Range<UInt64> = {
@@ -20,14 +21,16 @@ import Testing
     }
 
     @Test func noServerIdlesWhileRequestsWait() {
-        for seed in Self.seeds {
+        for seed in Self.seeds.map(\.self) + Self.seedsThatFailed {
             let rule = rule(seed: seed)
             #expect(rule.checkedWaits > 0, "seed \(seed)")
             #expect(rule.breaches.count == 0, "seed \(seed): \(rule.breaches.prefix(1)) in \(RandomHistory(seed: seed))")
         }
     }
 
-    @Test(arguments: IdlingWorld.OldRule.allCases) func theSearchFindsTheFaultsOfOldRules(_ oldRule: IdlingWorld.OldRule) {
-        #expect(Self.firstSeeds.contains { !rule(seed: $0, with: oldRule).breaches.isEmpty })
+    @Test(arguments: [(.ignoresOutsideLoad, 9), (.slowStartBans, 86)] as [(IdlingWorld.OldRule, UInt64)])
+    func theSearchFindsTheFaultsOfOldRules(_ oldRule: IdlingWorld.OldRule, _ seed: UInt64) {
+        #expect(!rule(seed: seed, with: oldRule).breaches.isEmpty)
+        #expect(rule(seed: seed).breaches.isEmpty)
     }
 }

@@ -6,7 +6,7 @@ import Gossip
 /// Plays one history with the nodes' own choice of sites and servers, their pace and their moves. Their queues are first come, first served.
 struct IdlingWorld {
     /// The rules of release 0.4.0 that can be put back from outside, to show that the search finds their faults.
-    enum OldRule: CaseIterable {
+    enum OldRule {
         case ignoresOutsideLoad
         case slowStartBans
     }
