@@ -2,6 +2,8 @@
 
 import contextlib
 
+import pytest
+
 from testkit.inference.caching_server import CachingServer
 from testkit.inference.engine_costs import Costs
 from testkit.processes import free_port, wait_for
@@ -12,13 +14,13 @@ FAST = Costs(prompt_tokens_per_second=1e9, token_seconds=1e-6)
 
 
 @contextlib.contextmanager
-def task_site(folder, workers, **compute):
+def task_site(folder, endpoint, **compute):
     secret = folder / "secret"
     secret.touch(0o600)
     secret.write_text(SECRET)
     with contextlib.ExitStack() as stack:
         server = stack.enter_context(contextlib.closing(CachingServer(FAST)))
-        globus = stack.enter_context(emulation(folder, endpoints=[{"id": ENDPOINT, "workers": workers}]))
+        globus = stack.enter_context(emulation(folder, endpoints=[{"id": ENDPOINT, **endpoint}]))
         services = dict.fromkeys(("auth", "groups", "compute"), globus.url)
         node = stack.enter_context(Sites(folder, [])).gpu
         backend = {"kind": "globusCompute", "endpoint": ENDPOINT, "server": {"url": server.url.removesuffix("/v1")}}
@@ -28,8 +30,11 @@ def task_site(folder, workers, **compute):
         yield node
 
 
-def test_slots_follow_the_endpoints_workers(tmp_path):
-    with task_site(tmp_path, workers=101) as node:
+@pytest.mark.parametrize("endpoint", [
+    {"workers": 101}, {"multiUser": True, "environment": {"PARSL_WORKER_COUNT": "101"}}],
+    ids=["reported", "with a template"])
+def test_slots_follow_the_endpoints_workers(tmp_path, endpoint):
+    with task_site(tmp_path, endpoint) as node:
         def slots():
             return [model["slots"] for site in node.read("/mesh/load")["sites"] for model in site["models"]]
 
@@ -38,6 +43,6 @@ def test_slots_follow_the_endpoints_workers(tmp_path):
 
 
 def test_a_function_that_cannot_reach_the_node_is_a_finding(tmp_path):
-    with task_site(tmp_path, workers=2, callbackURL=f"http://127.0.0.1:{free_port()}") as node:
+    with task_site(tmp_path, {"workers": 2}, callbackURL=f"http://127.0.0.1:{free_port()}") as node:
         status = " ".join(node.command("status").stdout.split())
         assert "so no answer streams and none can be cancelled" in status

@@ -13,7 +13,7 @@ engine:
   label: "LABEL"
   # Seconds after which the workers accept no new task: the walltime, less 30 minutes to load the model and 30 for the last responses.
   drain_period: 39600
-  # Concurrent requests: `slots` of the backend in node.json5, and one spare. Workers mostly wait for I/O.
+  # Concurrent requests, and one spare. The node learns this number from its tasks. Workers mostly wait for I/O.
   max_workers_per_node: 33
   cores_per_worker: 0.1
   encrypted: true

@@ -68,7 +68,8 @@ final class Callback: Sendable {
     }
 
     /// - Parameter value: the function's first frame, or its result.
-    func reportEndingJob(in value: WireValue) {
+    func reportJob(in value: WireValue) {
+        if let workers = value["workers"]?.integer, workers > 0 { report(.workersCounted(workers)) }
         if let job = value["endingJob"]?.text { report(.jobIsEnding(printable(job.utf8))) }
     }
 

@@ -137,7 +137,7 @@ struct CallbackRoutes: Sendable {
         case .error:
             let message = value["message"]?.text ?? "the function failed"
             callback.fail(TaskFailure(functionCode: value["code"]?.text ?? "upstream_broken", message: message))
-        case .started: callback.reportEndingJob(in: value)
+        case .started: callback.reportJob(in: value)
         case .data: break
         }
     }

@@ -106,15 +106,17 @@ final class EndpointMonitor: Sendable {
                 isBusy: isBusy, jobIdleSeconds: backend.settings.jobIdleSeconds, now: now)
             backend.lacksJob = assessment.lacksJob
             var observation = assessment.observation
-            observation.slots = slots(of: model)
+            observation.slots = slots(of: model, countedWorkers: backend.history.workers)
             if model.observe(observation) { hasChanged = true }
         }
         return hasChanged
     }
 
     /// A model's part of the endpoint's workers, less one for the node's own tasks. Nil if they are unknown.
-    private func slots(of model: LocalModel) -> Int? {
-        guard let workers = polled.withLock({ $0.workers }) else { return nil }
+    ///
+    /// - Parameter countedWorkers: as the function has found them.
+    private func slots(of model: LocalModel, countedWorkers: Int?) -> Int? {
+        guard let workers = polled.withLock({ $0.workers }) ?? countedWorkers else { return nil }
         let settings = model.gate.settings
         // An endpoint with few workers may start more for the tasks that wait.
         return min(max((workers - 1) / models.count, settings.assumedSlots), settings.mostSlots)

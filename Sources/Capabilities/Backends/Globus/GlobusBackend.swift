@@ -109,9 +109,10 @@ package final class GlobusBackend: Sendable {
 
     func changeHistory<Value: Sendable>(_ change: (inout TaskHistory) -> Value) -> Value {
         let now = mesh_monotonic_ns()
-        func summary(_ history: TaskHistory) -> (Bool, Bool, String?) {
+        func summary(_ history: TaskHistory) -> (Bool, Bool, String?, Int?) {
             let seconds = min(EndpointAssessment.freshSeconds, settings.jobIdleSeconds)
-            return (history.isStalled, history.sawWorker(withinSeconds: seconds, now: now), history.failure(now: now))
+            let sawWorker = history.sawWorker(withinSeconds: seconds, now: now)
+            return (history.isStalled, sawWorker, history.failure(now: now), history.workers)
         }
         let (value, onChange) = state.withLock { state in
             let before = summary(state.history)

@@ -11,6 +11,8 @@ enum TaskEvent: Sendable, Equatable {
     case failed(TaskFailure)
     /// The job will soon take no more tasks.
     case jobIsEnding(String)
+    /// The job's host has this many workers.
+    case workersCounted(Int)
 }
 
 /// What this node's own tasks have shown about one model's endpoint. Times are monotonic nanoseconds.
@@ -29,6 +31,8 @@ struct TaskHistory: Sendable {
     private(set) var callsBack: Bool?
     /// Whether a task is stalled waiting for a worker.
     private(set) var isStalled = false
+    /// The workers beside the one that ran the latest task, and that one. Nil if the function does not count them.
+    private(set) var workers: Int?
     /// The last job for which a successor was asked.
     private var succession: (job: String, askedAt: UInt64)?
     private var failures = 0
@@ -46,6 +50,7 @@ struct TaskHistory: Sendable {
             forgetFailures()
         case .failed(let failure): onFailure(failure, now: now)
         case .jobIsEnding: break
+        case .workersCounted(let count): workers = count
         }
     }
 

@@ -47,7 +47,7 @@ struct TaskOutcomeHandler {
     private func settleOurs(_ value: WireValue, _ callback: Callback) {
         switch value["status"]?.text {
         case "returned":
-            callback.reportEndingJob(in: value)
+            callback.reportJob(in: value)
             if let reason = value["why"]?.text {
                 log("a function returned its response without streaming: \(callback.fields) reason=\(reason)")
             }

@@ -30,8 +30,6 @@ struct EndpointFiles {
 
     private static let statusEndpoint = "meshnode-status"
     private static let jobsEndpoint = "meshnode-jobs"
-    /// What the templates for tasks allow.
-    private static let taskSlots = 32
     private static let taskIdleSeconds = 7200
 
     private static let secretOptions = ["--api-key", "--hf-token"]
@@ -112,7 +110,7 @@ struct EndpointFiles {
         let settings = [
             Setting("kind", "globusCompute"), Setting("style", "task"), Setting("endpoint", .text(endpoint)),
             Setting("server", ["url": "unix:/proc/self/cwd/vllm.sock", "keyEnvironment": "VLLM_API_KEY"]),
-            Setting("slots", .integer(taskSlots)), Setting("jobIdleSeconds", .integer(taskIdleSeconds)),
+            Setting("jobIdleSeconds", .integer(taskIdleSeconds)),
         ]
         guard let status else { return settings }
         return settings + [Setting("status", ["endpoint": .text(status)])]

@@ -35,6 +35,7 @@ proxy's credentials then go to the proxy of https_proxy, or to one that stands i
 
 A job whose server could not start says why in MESHNODE_FAILURE, and every order then fails with that text. From the time
 MESHNODE_SUCCESSOR_AT on, the frame S and a returned answer have "endingJob": "<id>", so that the node can ask for the next job.
+Under Parsl they also have "workers": <those of this host>, which Globus does not report for an endpoint with a template.
 """
 
 
@@ -281,7 +282,7 @@ def meshnode_inference(order):
                     "Content-Type: application/vnd.meshnode.answer\r\nTransfer-Encoding: chunked\r\nConnection: close\r\n\r\n"
                     % (path, host_field, function_version, callback["token"]))
             if not probing:  # Until the start is written, the node counts as not reached.
-                self.stream.send(head.encode("ascii") + self.chunk(b"S", {**identity(), **ending()}), deadline)
+                self.stream.send(head.encode("ascii") + self.chunk(b"S", {**identity(), **ending(), **capacity()}), deadline)
 
         def chunk(self, kind, payload):
             data = payload if isinstance(payload, bytes) else json.dumps(payload).encode("ascii")
@@ -445,7 +446,7 @@ def meshnode_inference(order):
             if len(whole) > limit_bytes:
                 raise Trouble("too_large", "the answer has more than %d bytes, and the node was not reached" % limit_bytes)
         result = {"version": 1, "status": "returned", "http": head["status"], "contentType": head["contentType"],
-                  "retryAfter": head["retryAfter"], "why": why, **ending()}
+                  "retryAfter": head["retryAfter"], "why": why, **ending(), **capacity()}
         try:
             result["body"] = whole.decode("utf-8")
         except UnicodeDecodeError:
@@ -461,6 +462,10 @@ def meshnode_inference(order):
         moment = os.environ.get("MESHNODE_SUCCESSOR_AT", "")
         job = os.environ.get("SLURM_JOB_ID") or os.environ.get("PBS_JOBID") or moment
         return {"endingJob": job} if moment.isdigit() and time() >= int(moment) else {}
+
+    def capacity():
+        count = os.environ.get("PARSL_WORKER_COUNT", "")
+        return {"workers": int(count)} if count.isdecimal() else {}
 
     def hold(limit):
         """All workers of a job have one folder, so they end together however many such orders each takes."""
