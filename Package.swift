@@ -192,6 +192,7 @@ let package = Package(
             name: "TestSupport", dependencies: ["TestEnvironment"], path: "Tests/Unit/Support", swiftSettings: unoptimized),
         tests("Transport", ["Trust"]),
         tests("Dialects", ["ServerProfiles"]),
+        tests("Selection", ["Simulation"]),
         tests("CommandLine", ["ClientCommands"]),
         tests("ClientCommands", ["Routing"]),
         tests("StateCommands", ["Federation", "Usage"]),
@@ -201,7 +202,7 @@ let package = Package(
             exclude: ["Entry.swift", "corpus", "dictionaries"], swiftSettings: unoptimized),
     ]
         + [
-            "Base", "Trust", "Storage", "Logins", "Emulation", "OperatingSystem", "Gossip", "Scaling", "Selection",
+            "Base", "Trust", "Storage", "Logins", "Emulation", "OperatingSystem", "Gossip", "Scaling",
             "Simulation", "ServerProfiles", "LocalModels", "Routing", "API", "Configuration", "Membership", "NodeCore",
             "Findings", "ClientSetup", "Access", "Backends", "Batches", "Federation", "FirstAPI", "Operations", "Quotas",
             "Schedulers", "Usage", "ModelCommands", "FederationCommands", "SimulationCommands", "DiagnosticCommands",

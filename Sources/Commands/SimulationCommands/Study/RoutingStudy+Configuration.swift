@@ -65,6 +65,7 @@ extension RoutingStudy.Sites {
             sites.prefillTokensPerSecond = fields["prefillTokensPerSecond"].span(
                 in: 1...1e9, default: sites.prefillTokensPerSecond)
             sites.slowdown = fields["slowdown"].number(in: 0...100, default: sites.slowdown)
+            sites.memoryTokens = fields["memoryTokens"].integer(in: 1...1_000_000_000_000, default: sites.memoryTokens)
             sites.cacheTokens = fields["cacheTokens"].number(in: 0...1e12, default: sites.cacheTokens)
             return sites
         }

@@ -43,6 +43,8 @@ extension RoutingStudy {
         public var prefillTokensPerSecond = 4000.0...16_000.0
         /// The relative increase in time per token when all slots are busy: 0.5 means 50 % longer.
         public var slowdown = 0.5
+        /// The KV memory that running requests share.
+        public var memoryTokens = 400_000
         /// The capacity of a site's prefix cache.
         public var cacheTokens = 0.0
 

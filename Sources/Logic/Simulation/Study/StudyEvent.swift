@@ -8,12 +8,10 @@ struct StudyEvent: Comparable {
         case reach(site: Int, queues: Bool)
         /// The site's refusal has reached the entry node, with the site's load at that time.
         case refusal(site: Int, StudyLoad)
-        /// The first token is ready, and the response head leaves the site.
-        case firstToken(site: Int)
         /// The response head has reached the entry node, with the site's load when it was sent.
         case head(site: Int, StudyLoad)
-        /// A site's next running request completes, unless the completion was rescheduled since (`attempt`).
-        case completion(site: Int)
+        /// A site's server ends its current steps, unless that was rescheduled since.
+        case step(site: Int, serial: Int)
         /// The end of a response has reached the entry node.
         case end(site: Int)
         /// The entry node detects that a site has failed the request.
@@ -36,8 +34,6 @@ struct StudyEvent: Comparable {
     var order: Int
     var kind: Kind
     var request: Int
-    /// The request attempt that the event belongs to. Events of earlier attempts are ignored.
-    var attempt: Int
 
     static func < (a: StudyEvent, b: StudyEvent) -> Bool { a.at == b.at ? a.order < b.order : a.at < b.at }
     static func == (a: StudyEvent, b: StudyEvent) -> Bool { a.order == b.order }

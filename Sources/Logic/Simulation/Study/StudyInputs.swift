@@ -53,7 +53,7 @@ struct StudyInputs {
                     InferenceSite(
                         slots: max(1, Int(slots.rounded())), tokenSeconds: random.within(group.tokenSeconds),
                         prefillTokensPerSecond: random.within(group.prefillTokensPerSecond), slowdown: group.slowdown,
-                        cacheTokens: group.cacheTokens))
+                        memoryTokens: group.memoryTokens, cacheTokens: group.cacheTokens))
             }
         }
         paths = Array(repeating: Array(repeating: 0, count: sites.count), count: sites.count)

@@ -178,7 +178,7 @@ extension StudyWorld {
             + site.expectedWait(capacity: inputs.capacities[index], inTransit: inTransit[index])
         if placement == .slotOracle { return slotSeconds }
         let uncached = request.input - site.cache.cachedTokens(request.conversation, prefix: request.prefix)
-        return slotSeconds + site.readingSeconds(input: tokensInTransit[index] + uncached, now: now)
+        return slotSeconds + site.server.readingSeconds(tokens: tokensInTransit[index] + uncached, now: now)
             + site.slowdownSeconds(output: inputs.meanOutput)
     }
 }

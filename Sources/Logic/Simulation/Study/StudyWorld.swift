@@ -6,8 +6,6 @@ struct StudyWorld {
     /// The progress of one request.
     struct RequestProgress {
         var attempts = AttemptPlan()
-        /// Number of times the request was sent.
-        var attempt = 0
         var startedAt = 0.0
         var firstTokenAt = 0.0
         var cachedTokens = 0.0
@@ -32,8 +30,8 @@ struct StudyWorld {
     var now = 0.0
     /// Used only for site selection.
     var random: SeededGenerator
-    /// For each site, the serial number of its latest scheduled completion.
-    var completionSerials: [Int]
+    /// For each site, the serial number of its latest scheduled step.
+    var stepSerials: [Int]
     /// Number of requests in transit to each site, and their prompt tokens.
     var inTransit: [Int]
     var tokensInTransit: [Double]
@@ -57,7 +55,7 @@ struct StudyWorld {
         inputs = StudyInputs(study, seed: seed)
         sites = inputs.sites
         requestProgress = Array(repeating: RequestProgress(), count: inputs.requests.count)
-        completionSerials = Array(repeating: 0, count: sites.count)
+        stepSerials = Array(repeating: 0, count: sites.count)
         inTransit = Array(repeating: 0, count: sites.count)
         tokensInTransit = Array(repeating: 0, count: sites.count)
         prefixes = PrefixIndex(secret: mix64(seed ^ 0x1de8))
@@ -98,8 +96,8 @@ struct StudyWorld {
         if let first = inputs.requests.first { schedule(.arrival, at: first.arrivedAt, request: 0) }
     }
 
-    mutating func schedule(_ kind: StudyEvent.Kind, at: Double, request: Int = -1, attempt: Int = 0) {
-        eventQueue.push(StudyEvent(at: at, order: eventCount, kind: kind, request: request, attempt: attempt))
+    mutating func schedule(_ kind: StudyEvent.Kind, at: Double, request: Int = -1) {
+        eventQueue.push(StudyEvent(at: at, order: eventCount, kind: kind, request: request))
         eventCount += 1
     }
 
@@ -110,9 +108,8 @@ struct StudyWorld {
             case .arrival: arrive(next.request)
             case .reach(let site, let queues): reach(next.request, site, queues: queues)
             case .refusal(let site, let load): refused(next.request, by: site, load)
-            case .firstToken(let site): sendHead(next.request, at: site, attempt: next.attempt)
             case .head(let site, let load): receivedHead(next.request, from: site, load)
-            case .completion(let site): complete(site, serial: next.attempt)
+            case .step(let site, let serial): step(site, serial: serial)
             case .end(let site): ended(next.request, at: site)
             case .requestLost(let site, let isUnreached): handleLoss(next.request, at: site, isUnreached: isUnreached)
             case .report(let site): report(site)
@@ -157,7 +154,6 @@ extension StudyWorld {
         }
         inTransit[site] += 1
         tokensInTransit[site] += inputs.requests[request].input
-        requestProgress[request].attempt += 1
         schedule(.reach(site: site, queues: queues), at: now + inputs.paths[entry][site], request: request)
     }
 
@@ -267,7 +263,7 @@ extension StudyWorld {
     /// Publishes the end time of a site's job, which is known from its start.
     func publishJobEnd(of site: Int) {
         let end = inputs.jobs[site].first { $0.end > now }?.end
-        let speed = 1 / (sites[site].tokenSeconds * (1 + sites[site].slowdown))
+        let speed = 1 / sites[site].tokenSeconds(running: sites[site].slots)
         for entry in sites.indices {
             views[entry][site].learn(walltimeEnds: end.map { routerTime($0) }, tokensPerSecond: speed)
         }
@@ -339,6 +335,7 @@ extension StudyWorld {
             lose(request, at: site, onArrival: true)
         } else if sites[site].hasRoom {
             start(request, site)
+            scheduleStep(site)
         } else if queues {
             sites[site].enqueue(request)
         } else {
@@ -358,33 +355,43 @@ extension StudyWorld {
             outcome.inputTokens += details.input
             outcome.cachedTokens += cached
         }
-        let readAt = sites[site].start(request, input: details.input - cached, now: now)
+        let sequence = SteppingServer.Sequence(
+            request: request, promptTokens: Int(details.input), cachedTokens: Int(cached), answerTokens: Int(details.output))
+        sites[site].start(sequence, now: now)
         requestProgress[request].startedAt = now
         requestProgress[request].cachedTokens = cached
         requestProgress[request].atSite = track(request, at: views[site][site])
-        schedule(
-            .firstToken(site: site), at: readAt, request: request, attempt: requestProgress[request].attempt)
     }
 
-    mutating func sendHead(_ request: Int, at site: Int, attempt: Int) {
-        guard attempt == requestProgress[request].attempt, !sites[site].isDown else { return }
-        sites[site].beginAnswer(request, output: inputs.requests[request].output, now: now)
-        scheduleCompletion(site)
+    /// Replaces the site's scheduled step, whose time may have changed.
+    private mutating func scheduleStep(_ site: Int) {
+        stepSerials[site] += 1
+        guard let dueAt = sites[site].server.dueAt else { return }
+        schedule(.step(site: site, serial: stepSerials[site]), at: max(dueAt, now))
+    }
+
+    mutating func step(_ site: Int, serial: Int) {
+        guard serial == stepSerials[site] else { return }
+        for event in sites[site].advance(to: now) {
+            switch event {
+            case .began: break
+            case .firstToken(let request): sendHead(request, at: site)
+            case .ended(let request): complete(request, at: site)
+            }
+        }
+        while let next = sites[site].dequeue() { start(next, site) }
+        scheduleStep(site)
+        updateOwnLoad(site)
+    }
+
+    private mutating func sendHead(_ request: Int, at site: Int) {
         requestProgress[request].firstTokenAt = now
         requestProgress[request].atSite?.answerBegan(now: routerTime(now))
         let path = inputs.paths[inputs.requests[request].entry][site]
         schedule(.head(site: site, load(of: site)), at: now + path, request: request)
     }
 
-    /// Reschedules the site's next completion for its current load.
-    private mutating func scheduleCompletion(_ site: Int) {
-        completionSerials[site] += 1
-        guard let end = sites[site].nextEnd else { return }
-        schedule(.completion(site: site), at: max(end, now), attempt: completionSerials[site])
-    }
-
-    mutating func complete(_ site: Int, serial: Int) {
-        guard serial == completionSerials[site], let request = sites[site].finish(now: now) else { return }
+    private mutating func complete(_ request: Int, at site: Int) {
         let details = inputs.requests[request]
         if details.conversation >= 0 {
             sites[site].cache.insert(details.conversation, tokens: details.input + details.output)
@@ -392,9 +399,6 @@ extension StudyWorld {
         let usage = usage(of: request)
         requestProgress[request].atSite.take()?.end(usage, now: routerTime(now))
         schedule(.end(site: site), at: now + inputs.paths[details.entry][site], request: request)
-        while let next = sites[site].dequeue() { start(next, site) }
-        scheduleCompletion(site)
-        updateOwnLoad(site)
     }
 
     /// Updates a site's view of its own load, which is always current.
@@ -416,11 +420,10 @@ extension StudyWorld {
     /// Stops a site, losing its running and queued requests.
     private mutating func stop(_ site: Int) {
         for request in sites[site].stop() {
-            requestProgress[request].attempt += 1
             requestProgress[request].atSite.take()?.end(now: routerTime(now))
             lose(request, at: site)
         }
-        completionSerials[site] += 1
+        stepSerials[site] += 1
         updateOwnLoad(site)
     }
 
@@ -445,7 +448,7 @@ extension StudyWorld {
 
     mutating func startJob(_ site: Int) {
         guard statuses[site] != .dead, inputs.deaths[site].map({ $0 > now }) ?? true else { return }
-        sites[site].restart(now: now)
+        sites[site].restart()
         publishStatus(site, .running)
     }
 }

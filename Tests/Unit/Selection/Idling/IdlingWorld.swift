@@ -2,6 +2,7 @@ import Base
 import Gossip
 
 @testable import Selection
+@testable import Simulation
 
 /// Plays one history with the nodes' own choice of sites and servers, their pace and their moves. Their queues are first come, first served.
 struct IdlingWorld {
@@ -28,7 +29,7 @@ struct IdlingWorld {
             let cached = cache.first { $0.conversation == conversation }?.tokens ?? 0
             cache.removeAll { $0.conversation == conversation }
             cache.append((conversation, tokens))
-            while cache.reduce(0, { $0 + $1.tokens }) > SteppingServer.memoryTokens / 2 { cache.removeFirst() }
+            while cache.reduce(0, { $0 + $1.tokens }) > engine.hardware.memoryTokens / 2 { cache.removeFirst() }
             return cached
         }
     }
@@ -62,6 +63,7 @@ struct IdlingWorld {
     private static let turnTokens = 512
     private static let blockTokens = 256
     private static let outsideQueue = 24
+    private static let outsideRequest = -1
 
     private let history: RandomHistory
     private let oldRule: OldRule?
@@ -81,6 +83,14 @@ struct IdlingWorld {
 
     private static func nanoseconds(_ seconds: Double) -> UInt64 { UInt64((seconds + 1) * 1e9) }
 
+    /// The times are those of `stepping_engine.py`: Llama 3.3 70B on four H100s.
+    private static func engine(slowness: Double) -> SteppingServer {
+        SteppingServer(
+            SteppingServer.Hardware(
+                stepSeconds: 12.6e-3 * slowness, promptTokenSeconds: 76.4e-6 * slowness, requestSeconds: 66.8e-6 * slowness,
+                contextTokenSeconds: 24.5e-9 * slowness, memoryTokens: 400_000))
+    }
+
     init(seed: UInt64, with oldRule: OldRule? = nil) {
         history = RandomHistory(seed: seed)
         self.oldRule = oldRule
@@ -88,7 +98,7 @@ struct IdlingWorld {
         if oldRule == .slowStartBans { settings.maxSlowStartSeconds = nil }
         choice = Choice(settings: settings)
         random = SplitMix64(seed: seed)
-        servers = zip(history.sites, history.slowness).map { Server(site: $0, engine: SteppingServer(slowness: $1)) }
+        servers = zip(history.sites, history.slowness).map { Server(site: $0, engine: Self.engine(slowness: $1)) }
         sites = (0..<history.siteCount).map { site in
             let candidate = Candidate(
                 node: NodeID(site: "s\(site)", node: "n1"), isLocal: site == 0, nodeState: .alive, isDraining: false,
@@ -130,14 +140,13 @@ struct IdlingWorld {
                 sites[servers[server].site].queue.append(request)
                 requests[request].sentAt = seconds
             }
-            servers[server] = Server(site: servers[server].site, engine: SteppingServer(slowness: history.slowness[server]))
+            servers[server] = Server(site: servers[server].site, engine: Self.engine(slowness: history.slowness[server]))
             servers[server].downUntil = seconds + duration
         }
     }
 
     private mutating func stall(_ server: Int, for duration: Double) {
-        servers[server].stalledUntil = seconds + duration
-        servers[server].engine.stall(until: seconds + duration)
+        servers[server].stalledUntil = max(servers[server].stalledUntil, seconds + duration)
     }
 
     private func liveServers(at site: Int) -> [Int] {
@@ -293,10 +302,9 @@ struct IdlingWorld {
         let tokens = Int(details.prompt.tokens)
         let cached = servers[server].cachePrompt(of: details.conversation, tokens: tokens)
         servers[server].requests.insert(request)
-        servers[server].engine.add(
-            SteppingServer.Sequence(
-                request: request, promptTokens: tokens, unreadTokens: tokens - cached,
-                unwrittenTokens: details.answerTokens))
+        let sequence = SteppingServer.Sequence(
+            request: request, promptTokens: tokens, cachedTokens: cached, answerTokens: details.answerTokens)
+        servers[server].engine.add(sequence, now: seconds)
         guard servers[server].firstStallSeconds > 0 else { return }
         stall(server, for: servers[server].firstStallSeconds)
         servers[server].firstStallSeconds = 0
@@ -311,13 +319,15 @@ struct IdlingWorld {
 
     private mutating func step(_ server: Int) {
         while servers[server].outsideLoad.contains(seconds), servers[server].engine.waiting.count < Self.outsideQueue {
-            servers[server].engine.add(
-                SteppingServer.Sequence(request: nil, promptTokens: 2000, unreadTokens: 2000, unwrittenTokens: 30))
+            let sequence = SteppingServer.Sequence(request: Self.outsideRequest, promptTokens: 2000, answerTokens: 30)
+            servers[server].engine.add(sequence, now: seconds)
         }
-        for event in servers[server].engine.advance(to: seconds) { handle(event, at: server) }
+        if servers[server].stalledUntil <= seconds {
+            for event in servers[server].engine.advance(to: seconds) { handle(event, at: server) }
+        }
         let state = servers[server]
         let unavailableUntil = max(state.stalledUntil, state.downUntil, sites[state.site].stalledUntil)
-        if !state.engine.isIdle || unavailableUntil > seconds { rule.noteBusy(server, at: seconds) }
+        if state.engine.count > 0 || unavailableUntil > seconds { rule.noteBusy(server, at: seconds) }
     }
 
     /// Another client's queue takes two polls to show, and a report to reach the entry node.
@@ -329,13 +339,14 @@ struct IdlingWorld {
 
     private mutating func handle(_ event: SteppingServer.Event, at server: Int) {
         switch event {
+        case .began(Self.outsideRequest), .firstToken(Self.outsideRequest), .ended(Self.outsideRequest): break
         case .began(let request):
             let tokens = Int(requests[request].prompt.tokens)
             guard !wasSentBeforeOutsideLoadShowed(request, to: server) else { return }
             // A request cannot be recalled from a server that stalls, so its wait counts from the end of that.
             let since = max(requests[request].sentAt, servers[server].stalledUntil)
-            rule.check(
-                waitFrom: since, to: seconds, readingSeconds: servers.map { $0.engine.readingSeconds(tokens: tokens) })
+            let readingSeconds = servers.map { $0.engine.readingSeconds(tokens: Double(tokens), now: seconds) }
+            rule.check(waitFrom: since, to: seconds, readingSeconds: readingSeconds)
         case .firstToken(let request):
             guard let (work, ticket) = requests[request].atServer else { return }
             work.answerBegan(now: now)
