@@ -144,6 +144,7 @@ let package = Package(
         capability("FirstAPI"),
         capability("Operations", ["Findings", "Console"]),
         capability("Quotas", hasSettings: true),
+        capability("Replication", builtWith: unoptimized),
         capability(
             "Schedulers", ["CJobFiles"],
             exclude: ["attach", "gpus", "background", "gpu_checks", "strays", "share"].map { "Attachment/\($0).py" }
@@ -174,8 +175,10 @@ let package = Package(
         .executableTarget(
             name: "MeshNode",
             dependencies: [
-                "Access", "Backends", "Batches", "Federation", "FirstAPI", "Operations", "Quotas", "Schedulers", "Usage",
-                "UserPage", "DiagnosticCommands", "FederationCommands", "ModelCommands", "StateCommands", "ToolCommands",
+                "Access", "Backends", "Batches", "Federation", "FirstAPI", "Operations", "Quotas", "Replication",
+                "Schedulers",
+                "Usage", "UserPage", "DiagnosticCommands", "FederationCommands", "ModelCommands", "StateCommands",
+                "ToolCommands",
             ],
             swiftSettings: optimizedInReleases + keepingHops),
 

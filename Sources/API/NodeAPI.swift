@@ -66,6 +66,8 @@ package final class NodeAPI: Sendable {
     package let meshState: MeshState
     package let recorder: RequestRecorder
     package let peers: PeerClient
+    /// Nil unless the node has the site's secret.
+    package let replicas: Replicas?
     package let settings: Settings
     let hasDataPolicy: Bool
     package let authenticator: any Authenticator
@@ -108,10 +110,12 @@ package final class NodeAPI: Sendable {
     package init(
         _ settings: Settings, _ identification: Identification, path: RequestPath, memory: MemoryBudget,
         expectsOthers: Bool = false, roots: Snapshot<[OfferedRoot]> = Snapshot([]),
-        responses: ResponseStore? = nil, idempotency: IdempotentRequests? = nil, audit: AuditLog? = nil, log: Logger,
+        responses: ResponseStore? = nil, idempotency: IdempotentRequests? = nil, audit: AuditLog? = nil,
+        replicas: Replicas? = nil, log: Logger,
         onRefusal: @escaping @Sendable (RefusedRequest) -> Void = { _ in }
     ) {
         self.settings = settings
+        self.replicas = replicas
         self.responses = responses
         self.idempotency = idempotency
         (self.audit, self.log, self.onRefusal) = (audit, log, onRefusal)
@@ -144,6 +148,9 @@ package final class NodeAPI: Sendable {
         guard settings.formerNames.contains(where: { $0.site == name }) else { return name }
         return meshState.view.mesh.nodes.contains { $0.id.siteName == name } ? name : meshState.me.site
     }
+
+    /// Begins to act with the other replicas, if this node is one. The registry must be complete.
+    package func joinReplicas() { replicas?.start(with: registry.current.replicas, readiness: readiness) }
 
     /// Why the node is not ready for requests; nil once it is.
     package var notReady: String? {

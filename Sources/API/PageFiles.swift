@@ -60,7 +60,8 @@ extension NodeAPI {
     /// The response to a login at the users' page.
     package func sendSession(for caller: Caller, _ call: HTTPCall) async throws(APIError) {
         guard let keys else { throw APIError(404, code: "keys_disabled", "this node has no API keys") }
-        let session = try keys.openSession(for: caller, nowSeconds: wallSeconds())
+        let session = try await keys.openSession(for: caller, nowSeconds: wallSeconds())
+        await shareChanges()
         await call.json(
             JSONWriter.object {
                 $0.field("token", session.token)

@@ -33,6 +33,9 @@ package struct Registry: Sendable {
     package var readinessChecks: [@Sendable () -> String?] = []
     /// Callbacks that add to the node's own report in `/mesh/health`.
     package var healthReports: [@Sendable (inout NodeHealth) -> Void] = []
+    /// Each returns problems that only this node's own `/mesh/health` shows.
+    package var problems: [@Sendable () -> [NodeProblem]] = []
+    package var replicas = ReplicaRegistry()
 
     package init() {}
 
@@ -67,6 +70,22 @@ package struct Registry: Sendable {
         } else {
             routes.append(route.adding(operation))
         }
+    }
+}
+
+/// Something about a node of this site that its operator should correct.
+package struct NodeProblem: Sendable {
+    /// The name of its finding, in one word.
+    package let name: String
+    package let node: String
+    package let what: String
+    package let advice: String
+
+    package init(_ name: String, at node: String, _ what: String, advice: String) {
+        self.name = name
+        self.node = node
+        self.what = what
+        self.advice = advice
     }
 }
 

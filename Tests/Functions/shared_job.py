@@ -13,13 +13,14 @@ PROGRAM = """
 import json, sys
 import attach, gpu_checks, share, strays
 
-class Node:
-    settings = orders = server = None
+class Site:
+    orders = server = None
+    is_cut_off, relays = False, []
 
     def speak_for(self, server):
         self.server = server
 
-    def report(self, report):
+    def report(self, report, log):
         if self.server:
             return "released" if report["state"] == "ending" else None
         print(json.dumps(report.get("inventory")), file=sys.stderr, flush=True)
@@ -29,7 +30,7 @@ commands, settings, limits = json.loads(sys.argv[1])
 share.REPORT_SECONDS = share.POLL_SECONDS = attach.RETRY_SECONDS = strays.FIRST_PAUSE_SECONDS = 0.01
 vars(gpu_checks).update(limits)
 log = attach.Log("job.log")
-share.SharedJob(Node(), attach.Setup(False, 0), log, commands, share.GPUSettings(**settings)).serve(".")
+share.SharedJob(Site(), attach.Setup(False, 0), log, commands, share.GPUSettings(**settings)).serve(".")
 """
 #: A server that notes its start in the file `events`, and never listens.
 SERVER = ["sh", "-c", "echo server $CUDA_VISIBLE_DEVICES >>events; exec sleep 600", "{socket}"]

@@ -12,11 +12,10 @@ def test_a_job_ends_only_after_its_dials_and_begins_no_more(tmp_path, monkeypatc
     monkeypatch.setattr(attach, "LAST_DIALS_SECONDS", None)
     finished = []
     # Each dial lasts until the job begins to end.
-    node = types.SimpleNamespace(settings=None, open_spare=lambda: finished.append(dialer.stopped.wait()),
-                                 report=lambda _: None)
+    node = types.SimpleNamespace(open_spare=lambda: finished.append(dialer.stopped.wait()))
     dialer = attach.SpareDialer(node, deliver=lambda _: None)
-    job = attach.Job(node, attach.Setup(is_aborted=False, exit_code=0), attach.Log(str(tmp_path / "log")))
-    job.relay = types.SimpleNamespace(dialer=dialer)
+    site = types.SimpleNamespace(report=lambda *_: None, is_cut_off=False, relays=[types.SimpleNamespace(dialer=dialer)])
+    job = attach.Job(site, attach.Setup(is_aborted=False, exit_code=0), attach.Log(str(tmp_path / "log")))
     job.supervise = lambda _: dialer.start_dials()
     job.run([], str(tmp_path))
     assert len(finished) == attach.DIALS and dialer.dials == 0

@@ -14,6 +14,8 @@ from storm.history import (
     HealthSample,
     History,
     Job,
+    KeyAction,
+    KeyCall,
     Kind,
     Leak,
     LineResult,
@@ -157,7 +159,15 @@ LATE_BESIDE_AN_IDLE_SERVER = [
     request(began=80),
     add("executions", Execution("r0", "gamma", "shared", "shared-1", 70, 85, 70.2, Outcome.ANSWERED))]
 
+def key_history(action, away, status):
+    """A change at one replica, and a use at the other."""
+    return [add("key_calls", KeyCall(action, "k1", "alpha/n1", 100, 101, 200, away),
+                KeyCall(KeyAction.USE, "k1", "alpha/n2", 102, 103, status))]
+
+
 BROKEN = [
+    ("revoked_keys_stay_revoked", key_history(KeyAction.REVOKE, [], 200)),
+    ("new_keys_work_at_each_replica", key_history(KeyAction.MAKE, [], 401)),
     ("no_server_idles", LATE_BESIDE_AN_IDLE_SERVER),
     ("whole_or_typed_error", [request(words=words("r1", 0, 1))]),
     ("whole_or_typed_error", [request(end_marks=2)]),
@@ -246,6 +256,8 @@ BROKEN = [
 ]
 
 ALLOWED = {
+    "a revocation names the replica that it has missed": key_history(KeyAction.REVOKE, ["alpha/n2"], 200),
+    "a new key is unknown to a replica that was away": key_history(KeyAction.MAKE, ["alpha/n2"], 401),
     "a wait while all servers are busy": [
         request(began=80, allowed_sites=["beta"]),
         add("executions", Execution("r0", "beta", "shared", "shared-1", 70, 100, 70.2, Outcome.ANSWERED))],

@@ -1,5 +1,6 @@
-# One node of a site. First create a secret with the invitation, which is used once.
-#   kubectl create secret generic meshnode-invitation --from-file=token=INVITATION
+# Two replicas of a site, the nodes a1 and a2. First create their invitations, which are used once, and the site's secret.
+#   kubectl create secret generic meshnode-invitation --from-file=a1=INVITATION --from-file=a2=SECOND_INVITATION
+#   openssl rand -hex 32 | kubectl create secret generic meshnode-site --from-file=secret=/dev/stdin
 #   kubectl apply -f meshnode.yaml
 # Change what is marked CHANGE. docs/serve/install.md explains it.
 apiVersion: v1
@@ -8,16 +9,17 @@ metadata:
   name: meshnode
   labels: { app.kubernetes.io/name: meshnode }
 data:
-  # After a change, wait until the pod sees it, which takes a minute or two. Then: kubectl exec meshnode-0 -- kill -HUP 1
+  # Each pod puts its node's name for @NODE@. After a change: kubectl rollout restart statefulset/meshnode
   node.json5: |
     {
       federation: "mesh.example.org", // CHANGE: as in the invitation
       site: "site-a", // CHANGE
-      node: "a1",
+      node: "@NODE@",
+      siteSecretFile: "/etc/meshnode/own/site.secret",
       listen: { api: "0.0.0.0:8101", mesh: "0.0.0.0:8201" },
       advertise: {
         api: "https://models.site-a.example.org", // CHANGE
-        mesh: "https://mesh.site-a.example.org:8201", // CHANGE: where other sites reach the service meshnode-mesh
+        mesh: "https://@NODE@.site-a.example.org:8201", // CHANGE: where other nodes reach the service meshnode-@NODE@
       },
       tls: { certificateFile: "/var/lib/meshnode/node/node.pem", keyFile: "/var/lib/meshnode/node/node.key" },
       trust: {
@@ -40,8 +42,8 @@ metadata:
   name: meshnode
   labels: { app.kubernetes.io/name: meshnode }
 spec:
-  # One process owns a node's state. For more nodes, create more StatefulSets, each with its own name.
-  replicas: 1
+  # A further replica needs an invitation, and a service for its mesh port.
+  replicas: 2
   serviceName: meshnode
   selector:
     matchLabels: { app.kubernetes.io/name: meshnode }
@@ -50,6 +52,12 @@ spec:
       labels: { app.kubernetes.io/name: meshnode }
     spec:
       automountServiceAccountToken: false
+      topologySpreadConstraints:
+        - topologyKey: kubernetes.io/hostname
+          maxSkew: 1
+          whenUnsatisfiable: ScheduleAnyway
+          labelSelector:
+            matchLabels: { app.kubernetes.io/name: meshnode }
       # A node finishes in-flight requests before it stops, for at most 30 s.
       terminationGracePeriodSeconds: 60
       securityContext:
@@ -61,25 +69,38 @@ spec:
       initContainers:
         - name: join
           image: registry.example.org/meshnode:0.5.0 # CHANGE
-          # Joins once; the files it creates stay on the volume.
+          env:
+            - name: POD
+              valueFrom: { fieldRef: { fieldPath: metadata.name } }
           command:
             - /bin/sh
             - -ec
             - |
+              node=a$((${POD##*-} + 1))
+              # Joins once; the files it creates stay on the volume. CHANGE both addresses, as in node.json5.
               [ -e /var/lib/meshnode/node/node.json5 ] ||
-                meshnode federation join - --directory /var/lib/meshnode/node --node a1 \
-                  --advertise-mesh mesh.site-a.example.org:8201 </run/invitation/token # CHANGE
+                meshnode federation join - --directory /var/lib/meshnode/node --node $node \
+                  --advertise-api https://models.site-a.example.org \
+                  --advertise-mesh $node.site-a.example.org:8201 </run/invitation/$node
+              # The node refuses a secret that its group can read.
+              umask 077
+              mkdir -p /etc/meshnode/own
+              cat /run/site/secret >/etc/meshnode/own/site.secret
+              sed "s/@NODE@/$node/g" /run/template/node.json5 >/etc/meshnode/own/node.json5
           securityContext: &restricted
             allowPrivilegeEscalation: false
             readOnlyRootFilesystem: true
             capabilities: { drop: [ALL] }
           volumeMounts:
             - { name: state, mountPath: /var/lib/meshnode }
+            - { name: configuration, mountPath: /etc/meshnode }
+            - { name: template, mountPath: /run/template, readOnly: true }
             - { name: invitation, mountPath: /run/invitation, readOnly: true }
+            - { name: site, mountPath: /run/site, readOnly: true }
       containers:
         - name: meshnode
           image: registry.example.org/meshnode:0.5.0 # CHANGE
-          args: [serve, --config, /etc/meshnode/node.json5]
+          args: [serve, --config, /etc/meshnode/own/node.json5]
           ports:
             - { name: api, containerPort: 8101 }
             - { name: mesh, containerPort: 8201 }
@@ -99,15 +120,16 @@ spec:
             httpGet: { path: /healthz, port: api, scheme: HTTPS }
             periodSeconds: 10
             failureThreshold: 6
-          lifecycle:
-            # The cluster keeps sending new connections for a moment after it has decided to stop a pod.
-            preStop: { exec: { command: [sleep, "5"] } }
           volumeMounts:
             - { name: state, mountPath: /var/lib/meshnode }
             - { name: configuration, mountPath: /etc/meshnode, readOnly: true }
       volumes:
         - name: configuration
+          emptyDir: { medium: Memory }
+        - name: template
           configMap: { name: meshnode }
+        - name: site
+          secret: { secretName: meshnode-site }
         - name: invitation
           secret: { secretName: meshnode-invitation, optional: true }
   volumeClaimTemplates:
@@ -128,15 +150,28 @@ spec:
   ports:
     - { name: api, port: 8101, targetPort: api }
 ---
-# Other sites' nodes: plain TCP to the node, which does TLS itself.
+# Each node's mesh port: plain TCP, since the node does TLS itself. Other nodes need it also while this one starts or stops.
 apiVersion: v1
 kind: Service
 metadata:
-  name: meshnode-mesh
+  name: meshnode-a1
   labels: { app.kubernetes.io/name: meshnode }
 spec:
   type: LoadBalancer
-  selector: { app.kubernetes.io/name: meshnode }
+  publishNotReadyAddresses: true
+  selector: { statefulset.kubernetes.io/pod-name: meshnode-0 }
+  ports:
+    - { name: mesh, port: 8201, targetPort: mesh }
+---
+apiVersion: v1
+kind: Service
+metadata:
+  name: meshnode-a2
+  labels: { app.kubernetes.io/name: meshnode }
+spec:
+  type: LoadBalancer
+  publishNotReadyAddresses: true
+  selector: { statefulset.kubernetes.io/pod-name: meshnode-1 }
   ports:
     - { name: mesh, port: 8201, targetPort: mesh }
 ---

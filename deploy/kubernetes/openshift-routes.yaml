@@ -22,9 +22,19 @@ spec:
 apiVersion: route.openshift.io/v1
 kind: Route
 metadata:
-  name: meshnode-mesh
+  name: meshnode-a1
 spec:
-  host: mesh.site-a.example.org # CHANGE; then advertise.mesh ends with :443
-  to: { kind: Service, name: meshnode-mesh }
+  host: a1.site-a.example.org # CHANGE; then advertise.mesh ends with :443
+  to: { kind: Service, name: meshnode-a1 }
+  port: { targetPort: mesh }
+  tls: { termination: passthrough }
+---
+apiVersion: route.openshift.io/v1
+kind: Route
+metadata:
+  name: meshnode-a2
+spec:
+  host: a2.site-a.example.org # CHANGE; then advertise.mesh ends with :443
+  to: { kind: Service, name: meshnode-a2 }
   port: { targetPort: mesh }
   tls: { termination: passthrough }

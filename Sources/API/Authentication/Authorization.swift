@@ -24,6 +24,7 @@ extension NodeAPI {
         let found = authenticator.identify(
             token, digest: call.exchange.inFlight.digest(of: token), nowSeconds: wallSeconds())
         if case .unknown = found { return false }
+        if case .refused(let refusal) = found, refusal.isForUnknownSecret, replicas != nil { return false }
         try accept(found, for: call, role, path)
         return true
     }
@@ -31,7 +32,16 @@ extension NodeAPI {
     @inline(never)
     private func authorizeProviderToken(_ call: HTTPCall, _ role: Role, _ path: () -> String) async throws(APIError) {
         guard let token = token(of: call) else { throw missingToken() }
+        if replicas != nil, KeyText.site(token) != nil { return try await authorizeAfterCatchingUp(call, role, path) }
         let found = await authenticator.introspect(token, nowSeconds: wallSeconds()) { clientAddress(call.exchange) }
+        try accept(found, for: call, role, path)
+    }
+
+    /// Another replica may have made a key or a login while it could not reach this one.
+    private func authorizeAfterCatchingUp(_ call: HTTPCall, _ role: Role, _ path: () -> String) async throws(APIError) {
+        await catchUp()
+        guard let token = token(of: call) else { throw missingToken() }
+        let found = authenticator.identify(token, digest: Digest.sha256(token), nowSeconds: wallSeconds())
         try accept(found, for: call, role, path)
     }
 

@@ -73,6 +73,9 @@ package struct AuthenticationRefusal: Error, Sendable, Equatable {
         self.message = message
         self.scope = scope
     }
+
+    /// Whether the token has the form of this site's keys or logins, and is none that the node knows.
+    var isForUnknownSecret: Bool { code == "invalid_key" || code == "login_ended" }
 }
 
 /// An identity provider's verdict on a token.

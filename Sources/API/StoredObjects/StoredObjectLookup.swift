@@ -142,6 +142,12 @@ extension NodeAPI {
             user: call.caller?.user.identity ?? UserIdentity(staticToken: ""), entry: meshState.me, isOurs: true, proof: nil,
             memory: call.client.memory)
     }
+
+    /// The same for a user for whom a replica asks.
+    package func requester(_ user: UserIdentity, at replica: NodeID) -> StoredObjectRequester {
+        StoredObjectRequester(
+            user: user, entry: replica, isOurs: true, proof: nil, memory: memory.account(of: user.username))
+    }
 }
 
 /// The proven identity of a user who requests a stored object.

@@ -16,10 +16,11 @@ import Trust
 package struct AccessCapability: Capability {
     package let node: NodeContext
     package let access: NodeAccess
-    let logins = LoginStates()
+    let logins: LoginStates
 
     package init(_ node: NodeContext, _ access: NodeAccess) throws(CommandFailure) {
         (self.node, self.access) = (node, access)
+        logins = LoginStates(key: node.environment.siteSecret?.key(for: .logins) ?? Random.bytes(32))
         api.policy.replace(with: EntryPolicy(configuration))
         api.endUserKeys.replace(with: try configuration.endUserSecrets())
     }
@@ -34,6 +35,7 @@ package struct AccessCapability: Capability {
         registerBlocks(in: &registry)
         registerAudit(in: &registry)
         registerPurge(in: &registry)
+        registerReplicatedState(in: &registry)
         registry.personalData += [access.users, access.keys, NameHistory(store: access.names, blocks: access.blocks)]
         registry.databaseWriters.append(audit)
         registry.metrics.append {
@@ -87,18 +89,19 @@ package struct NodeAccess: Sendable {
         let replacedTokens = PolicyDigests.note(configuration, environment.audit, log)
         names = try orFail {
             try NameStore(
-                path: configuration.stateDirectory + "/names.db", thread: thread, nowSeconds: wallSeconds(), log: log)
+                path: configuration.stateDirectory + "/names.db", thread: thread, nowSeconds: wallSeconds(),
+                records: environment.records, log: log)
         }
         let loginCheck = LoginCheck(site: configuration.site, terms: configuration.vouchingTerms, names: names.names)
         self.loginCheck = loginCheck
-        blocks = try Self.blockStore(configuration, on: thread, names.names, environment.audit, log: log)
+        blocks = try Self.blockStore(environment, names.names)
         let tokens = Snapshot(Self.digests(of: configuration.tokens))
         self.tokens = tokens
         let roles = RoleRules(configuration.access.roles)
         let users = try orFail {
             try UserStore(
                 path: configuration.stateDirectory + "/users.db", site: configuration.site, thread: thread,
-                nowSeconds: wallSeconds(), log: log)
+                nowSeconds: wallSeconds(), records: environment.records, log: log)
         }
         self.users = users
         keys = try orFail {
@@ -106,7 +109,9 @@ package struct NodeAccess: Sendable {
                 path: configuration.stateDirectory + "/keys.db", site: configuration.site,
                 formerSites: configuration.formerNames.map(\.site),
                 settings: KeySettings(configuration.keys), roles: roles, thread: thread, nowSeconds: wallSeconds(),
-                users: users, staticToken: { tokens.current[$0] }, replacedTokens: replacedTokens, log: { log.log($0, $1) })
+                users: users, records: environment.records, staticToken: { tokens.current[$0] },
+                replacedTokens: replacedTokens,
+                log: { log.log($0, $1) })
         }
         let globus = try Self.globus(configuration, log: log)
         self.globus = globus
@@ -163,12 +168,12 @@ package struct NodeAccess: Sendable {
     /// Opens the node's block store.
     ///
     /// - Throws: a failure with exit code 1 that names the unusable file.
-    private static func blockStore(
-        _ configuration: NodeConfiguration, on thread: StorageThread, _ names: UserNames, _ audit: AuditLog, log: Logger
-    ) throws(CommandFailure) -> BlockStore {
-        try orFail {
+    private static func blockStore(_ environment: NodeEnvironment, _ names: UserNames) throws(CommandFailure) -> BlockStore {
+        let (log, audit) = (environment.log, environment.audit)
+        return try orFail {
             try BlockStore(
-                path: configuration.stateDirectory + "/blocks.db", thread: thread, names: names, nowSeconds: wallSeconds()
+                path: environment.configuration.stateDirectory + "/blocks.db", thread: environment.disk, names: names,
+                nowSeconds: wallSeconds(), records: environment.records
             ) { level, message in
                 log.log(level, message)
                 if level == .error { audit.record(.block, actor: "this node", subject: "blocks.db", detail: message) }

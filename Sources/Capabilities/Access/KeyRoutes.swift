@@ -12,29 +12,33 @@ import Transport
 
 extension AccessCapability {
     func registerKeys(in registry: inout Registry) {
+        registry.replicas.answer(KeyUse.question) { request, _ in await keyUses(of: request.subject) }
         registry.route(
             "keys", .get, "/v1/keys", role: .user, handler: listKeys,
             .init(
                 .keys, "List your keys", query: [.init(name: "all", text: "`true` lists all users' keys; operators only")],
-                response: ["object": .text, "data": [.key([])]]))
+                response: ["object": .text, "data": [.key([])], "replicasAway": .replicasAway]))
         registry.route(
             "keys", .post, "/v1/keys", role: .user, handler: makeKey,
             .init(
                 .keys, "Create a key", text: "The key is returned in `key`, in this response only.",
                 body: .init(schema: .keyRequest, example: #"{"name":"notebook","expiresInSeconds":604800}"#),
-                response: .key([("key", .text), ("warnings", [.text])]), status: 201))
+                response: .key([("key", .text), ("warnings", [.text]), ("replicasAway", .replicasAway)]), status: 201))
         registry.route(
             "keyExtension", .post, "/mesh/keys/{id}/extend", role: .operate, handler: extendKey,
             .init(
                 .operators, "Give a key the lifetime of a new one",
                 text: "By its id or its name. Not for the keys of people who log in at an identity provider.",
                 body: .init(schema: ["expiresInSeconds": .keyLifetime], example: "{}"),
-                response: ["id": .text, "name": .text, "owner": .text, "expiresAt": .time, "warnings": [.text]]))
+                response: [
+                    "id": .text, "name": .text, "owner": .text, "expiresAt": .time, "warnings": [.text],
+                    "replicasAway": .replicasAway,
+                ]))
         registry.route(
             "key", .delete, "/v1/keys/{id}", role: .user, handler: revokeKey,
             .init(
                 .keys, "Revoke a key", text: "By its id or its name. Users can revoke their own keys, operators any key.",
-                response: ["id": .text, "object": .text, "deleted": .boolean]))
+                response: ["id": .text, "object": .text, "deleted": .boolean, "replicasAway": .replicasAway]))
         registry.route(
             "projects", .get, "/v1/projects", role: .user, handler: listProjects,
             .init(
@@ -109,11 +113,13 @@ extension AccessCapability {
         log.info("key \(created.key.id) created by \(caller.name)")
         let warnings = keys.lifetimeWarnings(
             of: created.key, asked: request.expiresInSeconds, nowSeconds: created.key.createdAt)
+        let away = await api.shareChanges()
         await call.json(
             JSONWriter.object {
                 $0.field("key", created.text)
                 $0.field("warnings", warnings)
                 describe(created.key, tokensToday: 0, &$0)
+                $0.field(replicasAway: away)
             }, status: 201)
     }
 
@@ -135,6 +141,7 @@ extension AccessCapability {
         }
         let end = Timestamp.text(seconds: key.expiresAt)
         audit.record(.operator, actor: call.actor, subject: "key \(key.id)", detail: "extended, until \(end)")
+        let away = await api.shareChanges()
         await call.json(
             JSONWriter.object {
                 $0.field("id", key.id)
@@ -142,6 +149,7 @@ extension AccessCapability {
                 $0.field("owner", key.owner.current.user.identity.username)
                 $0.field("expiresAt", end)
                 $0.field("warnings", access.keys.lifetimeWarnings(of: key, asked: seconds, nowSeconds: now))
+                $0.field(replicasAway: away)
             })
     }
 
@@ -153,13 +161,13 @@ extension AccessCapability {
             throw APIError(
                 403, type: "permission_error", code: "role_too_low", "only operators may list all keys; omit `all`")
         }
-        let found = keys.list(of: all ? nil : caller.user.identity.subject)
-        let hasUnlimitedUse = found.contains { $0.limits.tokensPerDay == nil && $0.used.lastUsedAt > 0 }
-        let tokensToday = hasUnlimitedUse ? await api.registry.current.tokensTodayByKey() : [:]
+        let subject = all ? nil : caller.user.identity.subject
+        let (tokensToday, away) = await siteKeyUse(of: subject)
         await call.json(
             JSONWriter.object { root in
                 root.field("object", "list")
-                root.objects("data", found) { describe($1, tokensToday: tokensToday[$1.id] ?? 0, &$0) }
+                root.objects("data", keys.list(of: subject)) { describe($1, tokensToday: tokensToday[$1.id] ?? 0, &$0) }
+                root.field(replicasAway: away)
             })
     }
 
@@ -175,17 +183,23 @@ extension AccessCapability {
             let hint = isUser ? "; that is a user, whose keys all end with meshnode users remove" : ""
             throw APIError(404, code: "key_not_found", "you have no key \(name.prefix(64)) here\(hint)")
         }
-        for worker in workers { worker.spawn { await meshState.endQueuedRequests(ofKey: id, on: $0) } }
-        audit.record(
-            .operator, actor: caller.user.identity.auditName, subject: "key \(key.id)",
-            detail: "revoked, of \(key.owner.current.user.identity.username)")
+        endWork(of: key, by: caller.user.identity.auditName)
         log.info("key \(key.id) of \(key.owner.current.user.identity.username) revoked by \(caller.name)")
+        let away = await api.shareChanges()
         await call.json(
             JSONWriter.object {
                 $0.field("id", key.id)
                 $0.field("object", "key")
                 $0.field("deleted", true)
+                $0.field(replicasAway: away)
             })
+    }
+
+    /// Records that a key was revoked, and ends its queued requests.
+    func endWork(of key: APIKey, by actor: String) {
+        for worker in workers { worker.spawn { await meshState.endQueuedRequests(ofKey: key.id, on: $0) } }
+        let owner = key.owner.current.user.identity.username
+        audit.record(.operator, actor: actor, subject: "key \(key.id)", detail: "revoked, of \(owner)")
     }
 
     /// `GET /v1/projects`: lists the caller's projects.
@@ -216,7 +230,9 @@ extension AccessCapability {
         writer.field("models", orNull: key.limits.models)
         writer.field("project", key.limits.project)
         writer.field("tokensPerDay", key.limits.tokensPerDay)
-        let spent = key.limits.tokensPerDay.flatMap {
+        // A replica knows only its own part of that count.
+        let limit = api.replicas == nil ? key.limits.tokensPerDay : nil
+        let spent = limit.flatMap {
             meshState.quotas?.spentToday(byKey: key.id, of: $0, now: mesh_realtime_ns() / 1_000_000)
         }
         writer.field("tokensToday", spent ?? tokensToday)

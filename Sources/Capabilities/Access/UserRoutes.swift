@@ -15,7 +15,9 @@ extension AccessCapability {
     func registerUsers(in registry: inout Registry) {
         registry.route(
             "users", .get, "/mesh/users", role: .operate, handler: listUsers,
-            .init(.operators, "List the people who were added to this node", response: ["users": [.user]]))
+            .init(
+                .operators, "List the people who were added to this node",
+                response: ["users": [.user], "replicasAway": .replicasAway]))
         registry.route(
             "users", .post, "/mesh/users", role: .operate, handler: addUser,
             .init(
@@ -36,12 +38,13 @@ extension AccessCapability {
             .init(
                 .operators, "Remove a person",
                 text: "Their keys, logins, requests and batches end. Their data stays until a purge.",
-                response: ["name": .text, "revokedKeys": .integer]))
+                response: ["name": .text, "revokedKeys": .integer, "replicasAway": .replicasAway]))
     }
 
     private var users: UserStore { access.users }
 
     private func listUsers(_ call: HTTPCall) async {
+        let away = await api.replicas == nil ? [] : siteKeyUse(of: nil).away
         let now = wallSeconds()
         let secrets = users.secrets(nowSeconds: now)
         let keys = Dictionary(grouping: access.keys.list(of: nil), by: \.owner.subject)
@@ -59,6 +62,7 @@ extension AccessCapability {
                     item.field(
                         "linkExpiresAt", ownSecrets.first { $0.kind == .link }.map { Timestamp.text(seconds: $0.expiresAt) })
                 }
+                root.field(replicasAway: away)
             })
     }
 
@@ -84,7 +88,7 @@ extension AccessCapability {
     private func linkUser(_ call: HTTPCall) async throws(APIError) {
         let request = try await wayIn(of: call, accepting: "logOut")
         let name = call.route?.argument(in: call.path) ?? ""
-        guard let user = users.user(named: name) else { throw noUser(name) }
+        guard let user = try users.user(meantBy: name) else { throw noUser(name) }
         if request.logOut == true {
             try await users.logOut(user)
             audit.record(.operator, actor: call.actor, subject: "user \(user.name)", detail: "logged out of all browsers")
@@ -95,18 +99,25 @@ extension AccessCapability {
     private func removeUser(_ call: HTTPCall) async throws(APIError) {
         let name = call.route?.argument(in: call.path) ?? ""
         guard let user = try await users.remove(name) else { throw noUser(name) }
-        let identity = user.identity
-        audit.record(.operator, actor: call.actor, subject: "user \(user.name)", detail: "removed, as \(identity.subject)")
-        for end in api.registry.current.userRemovals { await end(identity.subject) }
-        for worker in workers { worker.spawn { await meshState.endRequests(of: identity, on: $0) } }
-        let keys = access.keys.list(of: identity.subject)
-        // A key without an owner is refused, even if its revocation cannot be saved.
-        for key in keys { _ = try? await access.keys.revoke(key.id, of: nil) }
+        let keys = access.keys.list(of: user.identity.subject)
+        await endWork(of: user, by: call.actor)
+        let away = await api.shareChanges()
         await call.json(
             JSONWriter.object {
                 $0.field("name", user.name)
                 $0.field("revokedKeys", keys.count)
+                $0.field(replicasAway: away)
             })
+    }
+
+    /// Records that a user was removed, and ends their batches, requests and keys.
+    func endWork(of user: LocalUser, by actor: String) async {
+        let identity = user.identity
+        audit.record(.operator, actor: actor, subject: "user \(user.name)", detail: "removed, as \(identity.subject)")
+        for end in api.registry.current.userRemovals { await end(identity.subject) }
+        for worker in workers { worker.spawn { await meshState.endRequests(of: identity, on: $0) } }
+        // A key without an owner is refused, even if its revocation cannot be saved.
+        for key in access.keys.list(of: identity.subject) { _ = try? await access.keys.revoke(key.id, of: nil) }
     }
 
     private func noUser(_ name: String) -> APIError {
@@ -173,6 +184,7 @@ extension AccessCapability {
                 .operator, actor: call.actor, subject: "user \(user.name)",
                 detail: "link made, until \(Timestamp.text(seconds: expiresAt))")
         }
+        let away = await api.shareChanges()
         await call.json(
             JSONWriter.object {
                 $0.field("name", user.name)
@@ -182,6 +194,7 @@ extension AccessCapability {
                 $0.field("api", api.url)
                 $0.field(certificate: api.root(for: WebAddress(api.url)?.host))
                 $0.field("warnings", warnings)
+                $0.field(replicasAway: away)
             }, status: 201)
     }
 
@@ -220,7 +233,7 @@ extension Schema {
 
     fileprivate static let invitation: Schema = [
         "name": .text, "link": .maybe(.text), "key": .maybe(.text), "expiresAt": .time, "api": .text,
-        "certificate": certificate, "warnings": [.text],
+        "certificate": certificate, "warnings": [.text], "replicasAway": .replicasAway,
     ]
 
     fileprivate static let user: Schema = [

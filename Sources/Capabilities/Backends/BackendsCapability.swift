@@ -73,7 +73,7 @@ package final class BackendsCapability: Capability {
         callbacks = CallbackRoutes(
             callbacks: local.globus?.callbacks ?? CallbackTable(), counters: node.api.callbackCounters,
             timeout: nanoseconds(Self.callbackSeconds(configuration.timeouts)),
-            internalSecret: try configuration.globusCompute?.internalSecret())
+            internalSecret: try configuration.globusCompute?.internalSecret(), replicas: node.api.replicas)
     }
 
     /// Timeout between two chunks from a function. It exceeds all of the function's own timeouts, so that the function reports which step took
@@ -86,6 +86,11 @@ package final class BackendsCapability: Capability {
         callbacks.register(in: &registry)
         registerPin(in: &registry)
         registerProbe(in: &registry)
+        registry.replicas.stores.append(ReplicatedPins(models: served))
+        registry.replicas.sharedLimits.append {
+            let configuration = self.activeConfiguration.withLock { $0.configuration }
+            return SharedBackends(configuration, models: self.served.current, globus: self.globus).limits
+        }
         registry.metrics.append(addMetrics)
         registry.healthReports.append { health in
             health.globusQueueSeconds = self.globus?.maxQueueSeconds

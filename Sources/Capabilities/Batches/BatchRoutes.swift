@@ -65,15 +65,12 @@ extension BatchesCapability {
             })
     }
 
-    /// `/v1/batches`: lists the caller's batches on this node, or creates one.
+    /// `/v1/batches`: lists the caller's batches, or creates one.
     func batches(_ call: HTTPCall) async throws(APIError) {
         let manager = try requireManager()
         guard call.exchange.request.head.method == .post else {
-            let requester = api.requester(call)
             let page = try ListPage(call, defaultLimit: 20, maxLimit: 100)
-            let jobs = manager.batches.filter { requester.owns($0.manifest.owner) }
-                .sorted { ($0.manifest.createdAt, $0.id) < ($1.manifest.createdAt, $1.id) }
-            return await call.json(try page.json(jobs, id: \.id, createdAt: \.manifest.createdAt) { $0.write(to: &$1) })
+            return await call.json(try page.json(await list(.batches, for: call)))
         }
         let body = try await call.body(limit: CreateBatchRequest.maxBytes)
         let request = try CreateBatchRequest(body)

@@ -25,6 +25,7 @@ package struct BatchesCapability: Capability {
         registerBatches(in: &registry)
         registerTables(in: &registry)
         registerMessageBatches(in: &registry)
+        registerLists(in: &registry)
         registry.resources[.file] = handleFileQuery
         registry.resources[.batch] = handleBatchQuery
         registry.metrics.append(addBatches)

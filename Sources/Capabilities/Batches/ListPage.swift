@@ -26,31 +26,20 @@ struct ListPage {
     }
 
     /// The response body for the page.
-    ///
-    /// - Parameters:
-    ///   - items: all items, oldest first.
-    ///   - write: writes one item.
-    func json<Item>(
-        _ items: [Item], id: (Item) -> String, createdAt: (Item) -> UInt64, _ write: (Item, inout JSONWriter) -> Void
-    ) throws(APIError)
-        -> String
-    {
-        var rest = (isDescending ? items.reversed() : items)[...]
+    func json(_ list: SiteList) throws(APIError) -> String {
+        var rest = (isDescending ? list.items.reversed() : list.items)[...]
         if let after {
-            let cursor = try ListPosition(
-                after, parameter: "after", among: items.map { ListPosition(createdAt($0), id($0)) })
-            rest = rest.drop { item in
-                let position = ListPosition(createdAt(item), id(item))
-                return isDescending ? position >= cursor : position <= cursor
-            }
+            let cursor = try ListPosition(after, parameter: "after", among: list.items.map(\.position))
+            rest = rest.drop { isDescending ? $0.position >= cursor : $0.position <= cursor }
         }
         let page = rest.prefix(limit)
         return JSONWriter.object { root in
             root.field("object", "list")
-            root.array("data") { list in for item in page { write(item, &list) } }
-            root.field("first_id", page.first.map(id))
-            root.field("last_id", page.last.map(id))
+            root.array("data") { for item in page { $0.value(json: item.json()) } }
+            root.field("first_id", page.first?.position.id)
+            root.field("last_id", page.last?.position.id)
             root.field("has_more", rest.count > page.count)
+            root.field(replicasAway: list.replicasAway)
         }
     }
 }
@@ -58,8 +47,8 @@ struct ListPage {
 /// The place of an object in a list by creation time.
 struct ListPosition: Comparable {
     /// Seconds since 1970.
-    private let createdAt: UInt64
-    private let id: String
+    let createdAt: UInt64
+    let id: String
 
     init(_ createdAt: UInt64, _ id: String) { (self.createdAt, self.id) = (createdAt, id) }
 
@@ -84,6 +73,7 @@ extension Schema {
     static func page(_ item: Schema) -> Schema {
         [
             "object": .text, "data": .list(item), "first_id": .maybe(.text), "last_id": .maybe(.text), "has_more": .boolean,
+            "replicasAway": .replicasAway,
         ]
     }
 }

@@ -24,6 +24,7 @@ extension BatchesCapability {
                 ],
                 response: [
                     "data": [.messageBatch], "has_more": .boolean, "first_id": .maybe(.text), "last_id": .maybe(.text),
+                    "replicasAway": .replicasAway,
                 ]))
         registry.route(
             "messageBatches", .post, "/v1/messages/batches", role: .user, dialect: .anthropic, handler: messageBatches,
@@ -58,12 +59,8 @@ extension BatchesCapability {
     func messageBatches(_ call: HTTPCall) async throws(APIError) {
         let manager = try requireManager()
         guard call.exchange.request.head.method == .post else {
-            let requester = api.requester(call)
-            let jobs = manager.all.filter {
-                requester.owns($0.manifest.owner) && $0.manifest.endpoint == MessageBatch.endpoint
-            }
-            .sorted { ($0.manifest.createdAt, $0.id) > ($1.manifest.createdAt, $1.id) }
-            return await call.json(try MessageBatchPage(call).json(jobs))
+            let page = try MessageBatchPage(call)
+            return await call.json(try page.json(await list(.messageBatches, for: call)))
         }
         let body: Range<Int>
         let limit = max(api.settings.bodyLimit, manager.files.limits.fileBytes)
@@ -177,24 +174,24 @@ struct MessageBatchPage {
         self.limit = limit
     }
 
-    /// - Parameter jobs: sorted newest first.
-    func json(_ jobs: [BatchJob]) throws(APIError) -> String {
-        func position(_ job: BatchJob) -> ListPosition { ListPosition(job.manifest.createdAt, job.id) }
-        var rest = jobs[...]
+    func json(_ list: SiteList) throws(APIError) -> String {
+        let positions = list.items.map(\.position)
+        var rest = Array(list.items.reversed())[...]
         if let after {
-            let cursor = try ListPosition(after, parameter: "after_id", among: jobs.map(position))
-            rest = rest.drop { position($0) >= cursor }
+            let cursor = try ListPosition(after, parameter: "after_id", among: positions)
+            rest = rest.drop { $0.position >= cursor }
         }
         if let before {
-            let cursor = try ListPosition(before, parameter: "before_id", among: jobs.map(position))
-            rest = rest.prefix { position($0) > cursor }
+            let cursor = try ListPosition(before, parameter: "before_id", among: positions)
+            rest = rest.prefix { $0.position > cursor }
         }
         let page = before == nil ? rest.prefix(limit) : rest.suffix(limit)
         return JSONWriter.object { root in
-            root.array("data") { list in for job in page { list.value(json: MessageBatch(job).json) } }
+            root.array("data") { for item in page { $0.value(json: item.json()) } }
             root.field("has_more", rest.count > page.count)
-            root.field("first_id", page.first?.id)
-            root.field("last_id", page.last?.id)
+            root.field("first_id", page.first?.position.id)
+            root.field("last_id", page.last?.position.id)
+            root.field(replicasAway: list.replicasAway)
         }
     }
 }

@@ -40,9 +40,11 @@ package actor QuotaService {
         self.loop = loop
         file = QuotaFile(directory: configuration.stateDirectory, log: log)
         var snapshot = file.load()
+        var settings = Gossip.QuotaSettings()
+        settings.isReplica = configuration.siteSecretFile != nil
         ledger = QuotaLedger(
             me: NodeID(site: configuration.site, node: configuration.node), isAlone: configuration.seeds.isEmpty,
-            memory: snapshot)
+            settings: settings, memory: snapshot)
         guard snapshot?.isComplete == true else { return }
         // The saved state is no longer final.
         snapshot?.isComplete = false

@@ -35,10 +35,19 @@ package struct QuotasCapability: Capability {
                 text: "`window` is null for a limit on concurrent requests, and `rule` for a key's own limit.",
                 response: .ownQuotas))
         registry.peerRoutes += [service.route(node.trust), service.ledger.monthRoute]
+        registry.replicas.answer(Self.inFlight) { query, _ in meshState.quotas?.answer(query) }
         registry.metrics.append(addMetrics)
     }
 
-    package func start() { service.start(mesh, meshState, node.trust) }
+    /// A request waits for the answers, and goes on without those that are late.
+    private static let inFlight = ReplicaQuestion<InFlightQuery, Int>("inFlight", timeoutSeconds: 1)
+
+    package func start() {
+        service.start(mesh, meshState, node.trust)
+        meshState.quotas?.connectReplicas { query in
+            await api.askReplicas(Self.inFlight, query).answers.reduce(0) { $0 + Int(UInt32(clamping: $1.answer)) }
+        }
+    }
 
     package func prepareReload(_ next: NodeConfiguration) -> () -> Void { { meshState.quotas?.replace(with: next.quotas) } }
 

@@ -30,6 +30,8 @@ struct JobDriver {
     private let node: NodeContext
     private let contact: @Sendable () -> NodeContact
     private let onNodeTime: @Sendable ([ScheduledJob]) -> Void
+    /// Nil unless the node is a replica.
+    private let replication: JobReplication?
     private var store: JobStore
     private var savedAt = 0.0
     private var queues: [SchedulerAccess: SchedulerQueue] = [:]
@@ -48,10 +50,11 @@ struct JobDriver {
     private var log: Logger { node.environment.log }
 
     init(
-        _ node: NodeContext, _ store: JobStore, contact: @escaping @Sendable () -> NodeContact,
+        _ node: NodeContext, _ store: JobStore, replication: JobReplication?, contact: @escaping @Sendable () -> NodeContact,
         onNodeTime: @escaping @Sendable ([ScheduledJob]) -> Void
     ) {
         (self.node, self.store, self.contact, self.onNodeTime) = (node, store, contact, onNodeTime)
+        self.replication = replication
     }
 
     /// Looks at every model once.
@@ -59,12 +62,13 @@ struct JobDriver {
         let now = JobClock.now
         var work: [(model: JobModel, directive: Planner.Directive, token: String?)] = []
         var hasChanged = false
+        replication?.assignRoles(models, isImpaired: isImpaired, now: now)
         tick(models, now: now)
         for model in models {
             let directives = model.state.withLock { state in
                 defer { (state.directives, state.hasChanged) = ([], false) }
                 hasChanged = hasChanged || state.hasChanged
-                return state.directives
+                return state.replicas.isFollower ? [] : state.directives
             }
             logProblems(of: model, now: now)
             for directive in directives {
@@ -75,6 +79,8 @@ struct JobDriver {
             }
         }
         let failure = hasChanged || !work.isEmpty || now - savedAt >= Self.saveSeconds ? save(models) : nil
+        // A job is on record at the other replicas too before the scheduler hears of it.
+        if let replication, work.contains(where: { $0.token != nil }) { Blocking.run { await replication.exchange() } }
         for (model, directive, token) in work {
             switch directive {
             case .submit(let job): submit(job, of: model, token: token ?? "", unless: failure)
@@ -96,8 +102,8 @@ struct JobDriver {
             model.tick(situation, isOwner: isOwner, now: now)
         }
         for jobs in shared {
-            jobs.place(models, now: now)
-            var situation = situationOfNode()
+            if !jobs.state.withLock({ $0.replicas.isFollower }) { jobs.place(models, now: now) }
+            var situation = situationOfNode(for: jobs, now: now)
             if jobs.state.withLock({ $0.backend == nil }) { situation.withdrawalReason = "it has no models any more" }
             if situation.withdrawalReason == nil, let decision = decisions[jobs.recipeName] { situation.apply(decision) }
             jobs.tick(situation, isOwner: situation.withdrawalReason == nil, now: now)
@@ -117,7 +123,8 @@ struct JobDriver {
             // The hours of a shared job are on its models' accounts.
             for job in record.memory.jobs where model.sharedJob == nil {
                 guard job.hours.nodes > stored.first(where: { $0.name == job.name })?.hours.nodes ?? 0 else { continue }
-                let seconds = Int(job.hours.nodes * 3600) / job.nodes
+                let seconds = Int((job.hours.nodes - (record.othersHours?[job.name] ?? 0)) * 3600) / max(job.nodes, 1)
+                guard seconds > 0 else { continue }
                 times.append(
                     ScheduledJob(id: job.name, model: model.id, nodes: Double(job.nodes), elapsedSeconds: seconds))
             }
@@ -132,12 +139,21 @@ struct JobDriver {
 
     // MARK: What the node knows
 
+    /// Whether another replica would be the better owner of a model's jobs.
+    private func isImpaired(_ model: JobModel) -> Bool {
+        let identity = node.meshState.view.mesh[node.environment.me]?.identity
+        if identity?.draining == true || identity?.maintenance?.contains(wallSeconds()) == true { return true }
+        return model.state.withLock { $0.planner.schedulerError != nil } || !node.meshState.mayStart(model.id)
+    }
+
     /// What holds for all jobs of this node.
-    private func situationOfNode() -> Planner.Situation {
+    private func situationOfNode(for model: JobModel, now: Double) -> Planner.Situation {
         var situation = Planner.Situation()
         situation.calendarOffsetSeconds = JobClock.calendarOffsetSeconds
         let calendarSeconds = wallSeconds()
-        let maintenance = node.meshState.view.mesh[node.environment.me]?.identity?.maintenance
+        // The jobs outlast the maintenance of one replica.
+        let isCovered = replication?.hasFitReplica(for: model, now: now) == true
+        let maintenance = isCovered ? nil : node.meshState.view.mesh[node.environment.me]?.identity?.maintenance
         if let maintenance, !maintenance.isOver(at: calendarSeconds) { situation.maintenanceAt = Double(maintenance.from) }
         if maintenance?.contains(calendarSeconds) == true {
             situation.withdrawalReason = "its node is in maintenance"
@@ -151,7 +167,7 @@ struct JobDriver {
     private mutating func situation(of model: JobModel, sharedJobs: [String: Ownership.Decision], now: Double)
         -> (Planner.Situation, isOwner: Bool)
     {
-        var situation = situationOfNode()
+        var situation = situationOfNode(for: model, now: now)
         guard let entry = model.state.withLock({ $0.entry }) else {
             situation.withdrawalReason = "its model was removed"
             return (situation, false)
@@ -186,7 +202,9 @@ struct JobDriver {
         let siblings = models.flatMap { node.meshState.view.routes[$0.id]?.candidates ?? [] }.filter {
             !$0.isLocal && $0.node.siteName == me.siteName && $0.variant.runsAsJobs
         }
-        let claims = siblings.filter {
+        // Replicas settle this among themselves.
+        let replicas = replication?.replicas.members.withLock { $0.byNode } ?? [:]
+        let claims = siblings.filter { replicas[$0.node] == nil }.filter {
             $0.variant.start != nil && ($0.nodeState == .alive || $0.nodeState == .suspect) && !$0.isDraining
         }
         return ownerships[id, default: Ownership()].decide(
@@ -213,6 +231,7 @@ struct JobDriver {
         var submission = Submission(
             name: job.name, model: model.recipeName, contact: contact().json(token: token, backend), recipe: backend.recipe)
         submission.constraints = job.constraints
+        if let replication { submission.replicas = replication.contactsJSON(of: model.id) }
         let command = SchedulerQueue.Command(key: "submit \(job.name)") { [submission] in
             // It may have waited behind many others.
             let obstacle = model.state.withLock { $0.job(job.name)?.release?.reason ?? $0.planner.schedulerError }

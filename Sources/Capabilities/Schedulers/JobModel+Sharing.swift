@@ -107,8 +107,7 @@ extension JobModel {
     /// Whether one of this model's servers may attach from a shared job that has proved who it is.
     func admitServer(_ name: String, from job: String) -> Bool {
         state.withLock { state in
-            guard name.hasPrefix(state.planner.memory.prefix), let server = state.job(name), server.assignment?.job == job
-            else { return false }
+            guard let server = state.job(name), server.assignment?.job == job else { return false }
             guard let run = server.run else { return state.isFinishingRequests(name) }
             // It has no token of its own.
             state.attachments[name] = Attachment(tokenDigest: "", run: run.mark)

@@ -33,6 +33,7 @@ final class JobModel: Sendable {
         var sharing: Sharing?
         /// Whether this is the node of its site that submits the model's jobs. It offers that until it knows better.
         var isOwner = true
+        var replicas = JobReplicaState()
         /// When each job last reported.
         var reportedAt: [String: Double] = [:]
         /// For each key that is not yet bound to a run: the earliest beginning of a listing that decides about it.
@@ -59,8 +60,10 @@ final class JobModel: Sendable {
 
         /// Whether a job's server has requests, or may still be given one.
         func isBusy(_ name: String) -> Bool {
-            sharing?.placement.demand.held[name] != nil || members(name).contains(where: \.isBusy)
+            sharing?.placement.demand.held[name] != nil || isBusyHere(name) || replicas.busyElsewhere.contains(name)
         }
+
+        func isBusyHere(_ name: String) -> Bool { members(name).contains(where: \.isBusy) }
 
         /// How its jobs are submitted; nil once it has been removed from the configuration.
         var backend: JobBackend? { entry?.backend ?? sharing?.settings?.backend }
@@ -123,6 +126,8 @@ final class JobModel: Sendable {
             planner: planner, access: record.access, formerAccess: record.formerAccess, launcher: launcher,
             attachments: attachments)
         if Self.sharedJob(named: id) != nil { initial.sharing = Sharing() }
+        initial.replicas.version = record.replicaVersion
+        initial.replicas.othersHours = record.othersHours ?? [:]
         state = Locked(initial)
     }
 
@@ -191,6 +196,8 @@ final class JobModel: Sendable {
             record.attachments = state.attachments
             for name in record.attachments.keys { record.attachments[name]?.manual?.seenAt += offset }
             record.formerAccess = state.formerAccess
+            record.replicaVersion = state.replicas.version
+            record.othersHours = state.replicas.othersHours.isEmpty ? nil : state.replicas.othersHours
             return record
         }
     }
@@ -243,8 +250,9 @@ final class JobModel: Sendable {
     func tick(_ situation: Planner.Situation, isOwner: Bool, now: Double) {
         let model: LocalModel? = state.withLock { state in
             var situation = situation
-            state.isOwner = isOwner
-            situation.load = state.entry?.pool.takeLoad() ?? RequestLoad()
+            state.isOwner = state.replicas.isFollower ? !state.replicas.hasOtherOwner : isOwner
+            situation.load = state.takeSiteLoad()
+            situation.busy = state.replicas.busyElsewhere
             state.reportedAt = state.reportedAt.filter { now - $0.value < Thresholds.reportTimeoutSeconds }
             situation.reporting = Set(state.reportedAt.keys)
             for name in state.servers.keys {
@@ -254,17 +262,21 @@ final class JobModel: Sendable {
                 if state.attachments[name]?.manual?.isReleased == false { situation.otherServers += 1 }
             }
             if let demand = state.sharing?.placement.demand { situation.share(demand, ready: Set(state.inventories.keys)) }
-            Self.failServersWithoutModel(&state, now: now)
-            if state.launcher == nil, state.access.sharedJob == nil {
-                state.directives += state.planner.onListing([], beganAt: now, now: now)
-            }
-            state.directives += state.planner.onTick(situation, now: now)
+            if state.replicas.isFollower { state.directives = [] } else { Self.plan(situation, &state, now: now) }
             Self.expire(&state, now: now)
             for name in state.servers.keys { Self.applyToPool(name, state) }
             return state.entry?.model
         }
         model?.poolDidChange()
         model?.runMaintenance()
+    }
+
+    private static func plan(_ situation: Planner.Situation, _ state: inout State, now: Double) {
+        failServersWithoutModel(&state, now: now)
+        if state.launcher == nil, state.access.sharedJob == nil {
+            state.directives += state.planner.onListing([], beganAt: now, now: now)
+        }
+        state.directives += state.planner.onTick(situation, now: now)
     }
 
     /// A server that was started under another name would otherwise hold its nodes until it times out.

@@ -164,10 +164,17 @@ extension JobsCapability {
         return value
     }
 
+    /// Another replica may own the job.
+    private func order(_ action: JobOrder.Action, for name: String, of model: JobModel) async {
+        let order = JobOrder(model: model.id, job: name, action: action)
+        model.carryOut(order)
+        _ = await api.askReplicas(JobReplication.order, order)
+    }
+
     private func cancelJob(_ call: HTTPCall) async throws(APIError) {
         let (model, name) = try job(try await field("job", of: call))
         let actor = call.actor
-        model.cancel(name, reason: "\(actor) has cancelled it")
+        await order(.cancel(reason: "\(actor) has cancelled it"), for: name, of: model)
         audit.record(.operator, actor: actor, subject: "job \(name)", detail: "cancel")
         await call.json(JSONWriter.object { $0.field("job", name) })
     }
@@ -187,10 +194,12 @@ extension JobsCapability {
                 "\(id) has \(JobModel.maxManualServers) such scripts: end one with meshnode jobs cancel")
         }
         let name = "manual-\(Digest.hex(Random.bytes(4)))"
-        let token = model.issueToken(for: name, manual: Attachment.Manual(actor: call.actor, seenAt: JobClock.now))
+        let token = Random.token()
+        await order(.attachByHand(tokenDigest: Attachment.digest(token), actor: call.actor), for: name, of: model)
         audit.record(.operator, actor: call.actor, subject: "model \(id)", detail: "lets a server attach as \(name)")
-        let submission = Submission(
+        var submission = Submission(
             name: name, model: id, contact: contact.json(token: token, backend), recipe: backend.recipe)
+        submission.replicas = model.state.withLock { $0.replicas.contactsJSON }
         await call.json(
             JSONWriter.object {
                 $0.field("job", name)

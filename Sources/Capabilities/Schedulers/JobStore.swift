@@ -15,6 +15,9 @@ struct JobRecord: Codable, Equatable {
     var attachments: [String: Attachment] = [:]
     /// The schedulers of the jobs that were submitted before `access` changed, by the name of the job.
     var formerAccess: [String: SchedulerAccess] = [:]
+    /// As in `JobReplicaState`. Nil unless the site's replicas share the jobs.
+    var replicaVersion: Custody.Version?
+    var othersHours: [String: Double]?
 
     init(access: SchedulerAccess, memory: Planner.Memory) {
         self.access = access
@@ -32,6 +35,8 @@ struct JobRecord: Codable, Equatable {
         }
         access = try fields.decode(SchedulerAccess.self, forKey: .access)
         attachments = try fields.decode([String: Attachment].self, forKey: .attachments)
+        replicaVersion = try fields.decodeIfPresent(Custody.Version.self, forKey: .replicaVersion)
+        othersHours = try fields.decodeIfPresent([String: Double].self, forKey: .othersHours)
     }
 }
 

@@ -21,6 +21,7 @@ package final class JobsCapability: Capability {
     /// Including removed models that still have jobs, and sorted by id.
     private let known = Locked<[JobModel]>([])
     private let store: JobStore
+    private let replicationOnce = Locked<JobReplication?>(nil)
     private let wakeup = Wakeup()
     private let isRunning = Atomic(false)
     private let isStopping = Flag()
@@ -36,16 +37,25 @@ package final class JobsCapability: Capability {
         meshAddress = Locked(HostAndPort(meshURL: meshURL) ?? HostAndPort(host: "localhost", port: 0))
         store = JobStore(directory: node.environment.configuration.stateDirectory, log: node.environment.log)
         // Jobs may report as soon as the mesh port is open.
+        let replication = node.api.replicas.map { replicas in
+            JobReplication(replicas, node.environment, models: { self.models }, contact: { self.contact }) { [wakeup] in
+                wakeup.signal()
+            }
+        }
+        replicationOnce.withLock { $0 = replication }
         let models = store.records.map(model)
         known.withLock { $0 = models }
         configure()
     }
 
     var models: [JobModel] { known.withLock { $0 } }
+    /// Nil unless the node is a replica.
+    var replication: JobReplication? { replicationOnce.withLock { $0 } }
 
     /// Serves the jobs' connections to the mesh port.
     package var attachments: any HTTPHandler {
-        AttachmentPort(models: { self.models }, issuer: { self.contact.issuer }, audit: audit, log: log)
+        AttachmentPort(
+            models: { self.models }, issuer: { self.contact.issuer }, replication: replication, audit: audit, log: log)
     }
 
     var contact: NodeContact {
@@ -61,6 +71,7 @@ package final class JobsCapability: Capability {
 
     package func register(in registry: inout Registry) {
         registerRoutes(in: &registry)
+        replication?.register(in: &registry.replicas)
         registry.metrics.append(addMetrics)
         registry.healthReports.append { health in
             for model in self.models {
@@ -86,6 +97,7 @@ package final class JobsCapability: Capability {
 
     package func start() {
         guard !models.isEmpty, !isRunning.exchange(true, ordering: .relaxed) else { return }
+        if let replication { Task.detached { await replication.run() } }
         guard startThread(name: "jobs", { self.drive() }) else {
             hasStopped.raise()
             return log.error("no job can be submitted: \(TokenFailure.noThread)")
@@ -112,7 +124,7 @@ package final class JobsCapability: Capability {
     package var isIdle: Bool { hasStopped.isRaised || !isRunning.load(ordering: .relaxed) }
 
     private func drive() {
-        var driver = JobDriver(node, store, contact: { self.contact }, onNodeTime: onNodeTime)
+        var driver = JobDriver(node, store, replication: replication, contact: { self.contact }, onNodeTime: onNodeTime)
         while !isStopping.isRaised {
             driver.run(models)
             known.withLock { models in models = models.filter { !$0.isFinished(among: models) } }

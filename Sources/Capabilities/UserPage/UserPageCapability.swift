@@ -169,6 +169,8 @@ package struct UserPageCapability: Capability {
         guard let request = JSONCoding.decode(LinkRequest.self, try await call.body(limit: LinkRequest.maxBodyBytes)) else {
             throw .invalidParameter("secret", "secret takes what follows #link= in the link")
         }
+        // Another replica may have made the link, or used it, while it could not reach this one.
+        await api.catchUp()
         guard let login = try await api.keys?.users?.logIn(withLink: request.secret, nowSeconds: wallSeconds()) else {
             throw APIError(
                 403, type: "permission_error", code: "link_ended",
@@ -178,6 +180,7 @@ package struct UserPageCapability: Capability {
         let address = api.clientAddress(call.exchange)?.host ?? "unknown"
         audit.record(
             .operator, actor: login.user.name, subject: "user \(login.user.name)", detail: "link used, from \(address)")
+        await api.shareChanges()
         await call.json(
             JSONWriter.object {
                 $0.field("token", login.token)
@@ -191,8 +194,9 @@ package struct UserPageCapability: Capability {
                 400, code: "not_a_page_token",
                 "only a token from /page/session, /page/link or /login/token can be ended here")
         }
-        api.keys?.closeSession(token: token)
+        try await api.keys?.closeSession(token: token)
         try await api.keys?.users?.logOut(token: token)
+        await api.shareChanges()
         await call.json(#"{"deleted":true}"#)
     }
 }

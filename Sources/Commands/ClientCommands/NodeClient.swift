@@ -101,9 +101,31 @@ package struct NodeClient {
     /// Returns the body of a 2xx response. Throws a readable error for any other status.
     package func get(_ path: String, method: String = "GET", json: [UInt8]? = nil) throws(CommandFailure) -> [UInt8] {
         let response = try fetch(path, method: method, json: json)
-        if (200..<300).contains(response.status) { return response.body }
-        throw CommandFailure(exitCode: 1, message: explain(response))
+        guard (200..<300).contains(response.status) else { throw CommandFailure(exitCode: 1, message: explain(response)) }
+        noteReplicasAway(in: response.body, path: path, method: method)
+        return response.body
     }
+
+    private struct ReplicasAway: Decodable {
+        let replicasAway: [String]
+    }
+
+    /// Tells the user if a response names replicas that the node has not reached.
+    func noteReplicasAway(in body: [UInt8], path: String, method: String) {
+        // It is the last field of a response, which may be long.
+        guard body.suffix(Self.maxReplicasBytes).contains("\"replicasAway\"".utf8),
+            let away = JSONCoding.decode(ReplicasAway.self, body)?.replicasAway
+        else { return }
+        let effect =
+            switch (method, path) {
+            case ("GET", _): "what only they have is missing here"
+            case (_, "/mesh/purge"): "purge again once they are back"
+            default: "the change holds there once they have caught up"
+            }
+        Output.note("these replicas were not reached: \(Quoting.message(away.joined(separator: ", "))); \(effect)")
+    }
+
+    private static let maxReplicasBytes = 16_384
 
     /// Like `get`, for a POST of a value as JSON.
     package func post(_ path: String, _ value: some Encodable) throws(CommandFailure) -> [UInt8] {

@@ -35,6 +35,7 @@ package enum Preflight {
             }
         }
         open("tls") { try configuration.tls.map(APISecurity.check) }
+        open("siteSecretFile") { try SiteSecret(configuration) }
         open("proxy") { try configuration.proxy?.httpProxy() }
         open("audit.syslog") { try configuration.audit.syslog.map(SyslogSender.context) }
         open("tracing") { try TraceHeaders(file: configuration.tracing?.headersFile) }

@@ -177,6 +177,13 @@ enum PreservedRows {
             SELECT id, kind, subject, reason, set_by, at, until FROM present.blocks
             """
         ],
+        RecordLog.fileName: [
+            """
+            INSERT OR REPLACE INTO main.records (kind, id, version, value, expires_at, bucket, hash, is_own)
+            SELECT kind, id, version, value, expires_at, bucket, hash, is_own FROM present.records AS later
+            WHERE NOT EXISTS (SELECT 1 FROM main.records WHERE kind = later.kind AND id = later.id AND version >= later.version)
+            """
+        ],
         // A used invitation must not become valid again.
         "federation.db": [
             """

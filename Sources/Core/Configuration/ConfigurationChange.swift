@@ -36,7 +36,8 @@ package struct ConfigurationChange {
 /// A configuration flattened to names and values, in the order and spelling of its file.
 package struct ConfigurationSettings {
     private var names: [String] = []
-    private var texts: [String: String] = [:]
+    /// Each value as JSON, by its name.
+    package private(set) var texts: [String: String] = [:]
 
     fileprivate init(_ members: [JSON5Member]) {
         for member in members {

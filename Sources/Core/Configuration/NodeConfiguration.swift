@@ -32,6 +32,8 @@ package struct NodeConfiguration: Equatable, Sendable {
     package var carrier: RelayConfiguration?
     /// The absolute path of the directory for state that must survive a restart.
     package var stateDirectory: String
+    /// The site's nodes that have the same secret are replicas.
+    package var siteSecretFile: String?
     package var access = AccessConfiguration()
     /// The data classes, and where users' data may be sent.
     package var data = DataPolicy.none
@@ -79,7 +81,8 @@ extension NodeConfiguration {
             first: [
                 "federation", "site", "node", "formerly", "listen", "advertise", "tls", "trustedProxies", "trust", "seeds",
                 "proxy",
-                "carriers", "parkedPerCarrier", "carrier", "stateDirectory", "tokens", "authentication", "access", "data",
+                "carriers", "parkedPerCarrier", "carrier", "stateDirectory", "siteSecretFile", "tokens", "authentication",
+                "access", "data",
                 "links", "keys",
             ])
         table.comment("The API port's own certificate.").section("tls", &tls)
@@ -107,6 +110,7 @@ extension NodeConfiguration {
             .list("seeds", &seeds, atMost: 64) { $0.hostAndPort() }
         table.section("proxy", &proxy)
         table.text("stateDirectory", &stateDirectory) { $0.directory() }
+        table.file("siteSecretFile", &siteSecretFile)
         table.section("access", &access)
         LinkConfiguration.visit(&links, table, own: table.reading?["federation"])
         table.section("clusters", &clusters)

@@ -1,3 +1,4 @@
+import Base
 import Configuration
 import Glibc
 import Gossip
@@ -16,6 +17,9 @@ package final class NodeEnvironment: Sendable {
     package let audit: AuditLog
     /// The workers, one per event loop.
     package let workers: [Worker]
+    /// Both are nil unless the node is one of its site's replicas.
+    package let siteSecret: SiteSecret?
+    package let records: RecordLog?
     private let syslog: SyslogSink?
 
     /// - Throws: a failure with exit code 1 and one line that names the unusable resource.
@@ -25,6 +29,8 @@ package final class NodeEnvironment: Sendable {
         let disk = StorageThread()
         try orFail { try disk.start() }
         self.disk = disk
+        siteSecret = try SiteSecret(configuration)
+        records = try Self.recordLog(in: configuration.stateDirectory, isReplica: siteSecret != nil, on: disk)
         (audit, syslog) = try Self.auditLog(configuration, on: disk, log: log)
         workers = try Self.startWorkers(configuration.loops)
         try Self.startSyslog(syslog, configuration.audit, audit, on: workers[0].loop, log: log)
@@ -41,6 +47,18 @@ package final class NodeEnvironment: Sendable {
     package func stop() {
         let audit = audit
         Signals.finish(until: { syslog?.isEmpty ?? true }, { await audit.flush() })
+    }
+
+    private static func recordLog(in directory: String, isReplica: Bool, on thread: StorageThread) throws(CommandFailure)
+        -> RecordLog?
+    {
+        let path = "\(directory)/\(RecordLog.fileName)"
+        guard isReplica else {
+            // No purge would reach these copies, and the node's own stores have all that it still needs.
+            for suffix in ["", "-wal", "-shm"] { unlink(path + suffix) }
+            return nil
+        }
+        return try orFail { try RecordLog(path: path, thread: thread) { wallSeconds() } }
     }
 
     /// Opens the node's audit log and its additional sinks.

@@ -215,6 +215,8 @@ public struct QuotaSettings: Equatable, Sendable {
     @Limited(1...1_000_000) public var maxWaiting = 16_384
     /// Maximum keys tracked at once.
     @Limited(16...16_777_216) public var maxKeys = 131_072
+    /// Whether the site's own limits must stay usable here without its other nodes, even if that exceeds them by a share.
+    public var isReplica = false
 
     var clockMilliseconds: UInt64 { UInt64(clockSeconds * 1000) }
 }

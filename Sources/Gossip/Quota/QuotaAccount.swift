@@ -29,6 +29,8 @@ struct QuotaAccount: Sendable {
     private var takenIn: UInt64?
     private(set) var lenders: [QuotaLender] = []
     private(set) var borrowed = 0
+    /// What a replica may use without a share or a lease.
+    var emergencyShare = 0
     private(set) var lent = 0
     /// The amount lent from the next window, to nodes whose clocks are already in it.
     private(set) var lentAhead = 0
@@ -51,7 +53,7 @@ struct QuotaAccount: Sendable {
     /// Decays a past need by half per window.
     static func decayed(_ need: Int, windows: UInt64) -> Int { need >> Int(min(windows, 63)) }
 
-    var available: Int { share + borrowed - lent - taken }
+    var available: Int { max(share + borrowed, emergencyShare) - lent - taken }
     private var retryMilliseconds: UInt64 { min(windowMilliseconds / Self.retryDivisor, 60_000) }
 
     /// Advances the time and applies a changed limit.
@@ -61,6 +63,7 @@ struct QuotaAccount: Sendable {
         if quota.limit != limit {
             quota.limit = limit
             isLimitNew = true
+            emergencyShare = 0
             membershipVersion = 0
         }
         // One window back means a caller that read the clock slightly earlier, or a small clock correction, so keep the usage. Further back means
@@ -73,6 +76,7 @@ struct QuotaAccount: Sendable {
         borrowers.begin(windowsPassed: windowsPassed)
         lent = isNext ? lentAhead : 0
         (taken, borrowed, lentAhead, exhaustedUntil, membershipVersion) = (0, 0, 0, 0, 0)
+        emergencyShare = 0
         lenders.removeAll(keepingCapacity: true)
         window = current
     }

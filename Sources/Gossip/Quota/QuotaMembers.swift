@@ -55,6 +55,9 @@ struct QuotaMembers: Sendable {
 
     var siteCount: Int { sites.count }
 
+    /// Whether the nodes that are up have had the time to become members, and to be greeted.
+    func hasMetOthers(now: Instant) -> Bool { isSettled || now.seconds(since: startedAt) >= 2 * settings.greetingSeconds }
+
     /// The other members that may hold a share in a window.
     func counted(_ window: QuotaKey.Window, _ number: UInt64) -> [UInt64] {
         let all = window == .minute ? minute : day

@@ -9,6 +9,7 @@ import NodeCore
 import OperatingSystem
 import Operations
 import Quotas
+import Replication
 import Schedulers
 import Usage
 import UserPage
@@ -19,6 +20,7 @@ struct CapabilityList: Sendable {
     let mesh: MeshCapability
     let backends: BackendsCapability
     let jobs: JobsCapability
+    let replication: ReplicationCapability
     /// In the order of starting, reloading and stopping: gossip starts first, new access rules apply before new models are served, and usage
     /// is written after the last backend has stopped.
     let all: [any Capability]
@@ -32,9 +34,11 @@ struct CapabilityList: Sendable {
         backends = try BackendsCapability(
             node, parts.local, jobsSource: { GlobusLauncher.functionSource }, onNodeTime: parts.recorder.accounts.note)
         jobs = JobsCapability(node, host: backends, meshURL: parts.ports.meshURL, onNodeTime: parts.recorder.accounts.note)
+        replication = ReplicationCapability(node)
         all = [
             federation,
             mesh,
+            replication,
             try AccessCapability(node, parts.access),
             QuotasCapability(node: node, service: parts.quotas),
             backends,

@@ -14,6 +14,7 @@ import Membership
 import NodeCore
 import NodeFolder
 import OperatingSystem
+import Replication
 import Schedulers
 import StateCommands
 import Storage
@@ -50,6 +51,7 @@ final class Node {
     private let meshService: HTTPService
     private let capabilities: [any Capability]
     private let backends: BackendsCapability
+    private let replication: ReplicationCapability
     private let reloads = ReloadRequests()
     /// The active configuration.
     private var configuration: NodeConfiguration
@@ -81,6 +83,7 @@ final class Node {
         let list = try CapabilityList(parts)
         capabilities = list.all
         backends = list.backends
+        replication = list.replication
         var registry = list.registry
         ports.register(in: &registry)
         reloads.register(in: &registry)
@@ -88,11 +91,13 @@ final class Node {
         let meshPort = parts.meshPort(list.federation, attachments: list.jobs.attachments, routes: registry.peerRoutes)
         if changesFederation { list.jobs.cancelJobsOfFormerFederation() }
         for capability in capabilities { capability.start() }
+        api.joinReplicas()
         meshService = ports.openMesh(meshPort, securedBy: node.trust.serverTLS)
         // Clients wait, for a limited time, for the first poll of the node's own servers.
         let deadline = api.readiness.startedAt + (ports.sockets.areInherited ? Readiness.settlingNanoseconds : 1_000_000_000)
         ports.openAPI(server, of: api) {
-            node.api.readiness.knowsOwnModels && (list.backends.hasProbedAllBackends || mesh_monotonic_ns() > deadline)
+            guard node.api.readiness.knowsOwnModels, list.replication.hasCaughtUp else { return false }
+            return list.backends.hasProbedAllBackends || mesh_monotonic_ns() > deadline
         }
         for warning in stateWarnings { log.warning(warning) }
         announceAddress()
@@ -143,7 +148,8 @@ final class Node {
 
     /// Whether requests would find every model: this node's servers were polled, and other nodes have sent their catalogs.
     private var isSettled: Bool {
-        api.notReady == nil || mesh_monotonic_ns() &- api.readiness.startedAt > Readiness.settlingNanoseconds
+        guard replication.hasCaughtUp else { return false }
+        return api.notReady == nil || mesh_monotonic_ns() &- api.readiness.startedAt > Readiness.settlingNanoseconds
     }
 
     /// Where the active configuration does not fit the node's certificates or stored data.
@@ -241,27 +247,27 @@ final class Node {
     }
 
     private func stop(because reason: String) {
+        let deadline = mesh_monotonic_ns() + nanoseconds(configuration.timeouts.drainSeconds)
+        reloads.close()
+        let noticeEnd = mesh_monotonic_ns() + nanoseconds(replication.announceStop())
+        let isInterrupted = !wait(until: noticeEnd) { false }
         log.info("stopping: leaving the mesh, \(api.inFlightCount) requests in flight")
         environment.audit.record(.operator, actor: "\(environment.me)", subject: "node", detail: "stops: \(reason)")
-        reloads.close()
         for capability in capabilities { capability.beginShutdown() }
         let (workers, mesh, hasLeft) = (environment.workers, mesh, Flag())
+        // A replica's last requests still need its jobs' connections, and the callbacks that other replicas pass on.
+        let spared = api.replicas == nil ? nil : meshService
         Task {
             await mesh.leave()
             var areIdle = false
-            for worker in workers { areIdle = await worker.drain() || areIdle }
+            for worker in workers { areIdle = await worker.drain(sparing: spared) || areIdle }
             if areIdle {
                 await workers[0].run { await Alarm(loop: $0.loop).sleep(nanoseconds: Ports.drainGraceNanoseconds) }
             }
             hasLeft.raise()
         }
-        let deadline = mesh_monotonic_ns() + nanoseconds(configuration.timeouts.drainSeconds)
-        while mesh_monotonic_ns() < deadline,
-            !(hasLeft.isRaised && api.inFlightCount == 0 && capabilities.allSatisfy(\.isIdle))
-        {
-            guard let signal = Signals.wait(milliseconds: 20), signal == SIGINT || signal == SIGTERM else { continue }
-            // A signal turns a restart into a stop, and a second one ends a stop immediately.
-            if pendingRestart.take() == nil { break }
+        if !isInterrupted {
+            wait(until: deadline) { hasLeft.isRaised && api.inFlightCount == 0 && capabilities.allSatisfy(\.isIdle) }
         }
         for capability in capabilities { capability.stop() }
         environment.stop()
@@ -271,5 +277,17 @@ final class Node {
                 "\(writer.waitingCount) entries for \(writer.databaseName) could not be written and will be lost")
         }
         log.info("stopped")
+    }
+
+    /// - Parameter deadline: in monotonic nanoseconds.
+    /// - Returns: false if a signal has ended the wait.
+    @discardableResult
+    private func wait(until deadline: UInt64, orUntil isDone: () -> Bool) -> Bool {
+        while mesh_monotonic_ns() < deadline, !isDone() {
+            guard let signal = Signals.wait(milliseconds: 20), signal == SIGINT || signal == SIGTERM else { continue }
+            // A signal turns a restart into a stop, and a second one ends a stop immediately.
+            if pendingRestart.take() == nil { return false }
+        }
+        return true
     }
 }

@@ -95,7 +95,9 @@ struct NodeParts {
         let state = MeshState(
             me: me, choice: choice, policies: configuration.routing.policies, timeouts: ForwardTimeouts(configuration),
             blocks: access.blocks.blocks,
-            quotas: QuotaRules(configuration.quotas, site: configuration.site, ledger: quotas.ledger),
+            quotas: QuotaRules(
+                configuration.quotas, site: configuration.site, ledger: quotas.ledger,
+                isReplicated: environment.siteSecret != nil),
             bodies: BodyCache(within: memory),
             directUses: DirectUses { use, site in
                 log.info(
@@ -110,7 +112,9 @@ struct NodeParts {
             state, recorder: requestRecorder,
             asserter: IdentityAsserter(me: me, federation: configuration.federation) { trust.key(of: $0) },
             headers: configuration.routing.headers,
-            cacheSecret: CacheSecret.open(in: configuration.stateDirectory, log: log), warn: { log.warning($0) })
+            cacheSecret: environment.siteSecret?.key(for: .cacheSalts)
+                ?? CacheSecret.open(in: configuration.stateDirectory, log: log),
+            warn: { log.warning($0) })
     }
 
     private static func api(
@@ -123,13 +127,17 @@ struct NodeParts {
             bodyLimit: configuration.limits.bodyBytes, data: configuration.data)
         settings.formerNames = configuration.formerNames.map(\.id)
         settings.storesResponsesByDefault = configuration.responses.storeByDefault
+        var replicas: Replicas?
+        if let secret = environment.siteSecret, let records = environment.records {
+            replicas = Replicas(secret, records, path.state, worker: workers[0], log: log)
+        }
         return NodeAPI(
             settings, access.identification(configuration, apiURL: ports.apiURL), path: path, memory: ports.memory,
             expectsOthers: expectsOthers, roots: ports.apiCertificate?.roots ?? Snapshot([]),
             responses: ResponseStore.open(configuration, on: environment.disk, loop: workers[0].loop, log: log),
             idempotency: configuration.idempotency.keptSeconds > 0
                 ? IdempotentRequests(configuration.idempotency, workers: workers) : nil,
-            audit: environment.audit, log: log, onRefusal: { recorder.requestLog.take($0) })
+            audit: environment.audit, replicas: replicas, log: log, onRefusal: { recorder.requestLog.take($0) })
     }
 
     func federation() throws(CommandFailure) -> FederationCapability {
@@ -190,7 +198,7 @@ struct NodeParts {
                 )
             },
             refusals: { audit.record(.refusal, actor: "\($0)", subject: "mesh port", detail: $1) },
-            enrolment: federation.role.enrolment, attachments: attachments,
+            enrolment: federation.role.enrolment, attachments: attachments, replicas: node.api.replicas?.port,
             recovery: { await trustService.recovery.handle($0, trustService) },
             dialBack: DialBack(securedBy: trust.clientTLS, dialPath: links.dialPath), trustRound: { gate.round })
     }

@@ -130,6 +130,9 @@ public struct Database: ~Copyable, @unchecked Sendable {
     /// Rows that the last statement changed.
     public var changes: Int { Int(sqlite3_changes(handle)) }
 
+    /// The row ID of the latest insertion.
+    var lastRowID: Int64 { sqlite3_last_insert_rowid(handle) }
+
     /// The first column of the first row, as a number; nil without a row.
     public func integer(_ sql: String) throws(StorageError) -> Int64? {
         var statement = try prepare(sql)

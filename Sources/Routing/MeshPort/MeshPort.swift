@@ -9,6 +9,9 @@ import Trust
 
 /// The HTTP handler for requests from other nodes. A request is run here or rejected, never forwarded. The single hop rules out loops.
 public final class MeshPort: HTTPHandler {
+    /// What the paths for a site's replicas begin with.
+    package static let replicaPath = "/meshnode/v1/replica/"
+
     let state: MeshState
     let local: LocalRunner
     let recorder: RequestRecorder
@@ -31,6 +34,7 @@ public final class MeshPort: HTTPHandler {
     private let audit: @Sendable (NodeID, DirectUse) -> Void
     private let enrolment: (any Enrolment)?
     private let attachments: (any HTTPHandler)?
+    private let replicas: (any HTTPHandler)?
     let recovery: @Sendable ([UInt8]) async -> EnrolmentResponse
     let enrolmentLimiter = EnrolmentLimiter()
     let refusals: @Sendable (NodeID, String) -> Void
@@ -52,6 +56,7 @@ public final class MeshPort: HTTPHandler {
     ///   - audit: called for each request that a peer submitted to our endpoints while we were down.
     ///   - enrolment: serves clients that are not nodes yet. Nil disables enrolment.
     ///   - attachments: serves the jobs that attach their servers to this node.
+    ///   - replicas: serves the other replicas of this site. Nil if this node is none.
     ///   - recovery: serves nodes that cannot use their certificate.
     ///   - dialBack: dials nodes that ask whether they are reachable. Nil disables dial-back.
     ///   - refusals: called with what was rejected from a peer, and why.
@@ -65,7 +70,7 @@ public final class MeshPort: HTTPHandler {
         log: @escaping @Sendable (TransportError, SocketAddress?) -> Void, routes: [MeshRoute] = [],
         audit: @escaping @Sendable (NodeID, DirectUse) -> Void = { _, _ in },
         refusals: @escaping @Sendable (NodeID, String) -> Void = { _, _ in }, enrolment: (any Enrolment)? = nil,
-        attachments: (any HTTPHandler)? = nil,
+        attachments: (any HTTPHandler)? = nil, replicas: (any HTTPHandler)? = nil,
         recovery: @escaping @Sendable ([UInt8]) async -> EnrolmentResponse = { _ in
             .refusal(404, "unknown_route", "no such route")
         },
@@ -75,6 +80,7 @@ public final class MeshPort: HTTPHandler {
         self.recovery = recovery
         self.enrolment = enrolment
         self.attachments = attachments
+        self.replicas = replicas
         self.dialBack = dialBack
         self.refusals = refusals
         self.audit = audit
@@ -159,6 +165,7 @@ public final class MeshPort: HTTPHandler {
         for route in routes where exchange.withPath({ MeshWire.equal($0, route.path) }) {
             return await serve(exchange, by: route, peer)
         }
+        if let replicas, exchange.path.hasPrefix(Self.replicaPath) { return await replicas.handle(exchange) }
         await sendError(exchange, 404, "unknown_route", "the mesh port has no such route")
     }
 

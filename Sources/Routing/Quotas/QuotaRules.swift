@@ -5,7 +5,7 @@ import Synchronization
 
 /// All quotas of a node. A request proceeds only if every applicable quota has room, and it reserves from all of them or from none.
 public final class QuotaRules: Sendable {
-    private struct Subject: Hashable {
+    struct Subject: Codable, Hashable {
         let rule: String
         let subject: String
     }
@@ -29,6 +29,10 @@ public final class QuotaRules: Sendable {
 
     private let site: String
     private let ledger: QuotaLedger
+    /// Whether the site's replicas count together.
+    private let isReplicated: Bool
+    private let tickets = Locked(TicketClock())
+    private let countAtReplicas = Locked<(@Sendable (InFlightQuery) async -> Int)?>(nil)
     private let ruleTable: Locked<RuleTable>
     private let hasRules: Atomic<Bool>
     /// Weak references. Cached meters and in-flight requests keep a count alive, so a released count was zero.
@@ -38,7 +42,8 @@ public final class QuotaRules: Sendable {
     private let deferredMeters = Locked<[String: [QuotaMeter]]>([:])
 
     /// - Parameter site: this node's site.
-    public init(_ rules: [QuotaRule], site: String, ledger: QuotaLedger) {
+    public init(_ rules: [QuotaRule], site: String, ledger: QuotaLedger, isReplicated: Bool = false) {
+        self.isReplicated = isReplicated
         ruleTable = Locked(RuleTable(rules: rules))
         hasRules = Atomic(!rules.isEmpty)
         self.site = site
@@ -77,6 +82,11 @@ public final class QuotaRules: Sendable {
             if decision == nil, case .counted(let counter, _, _) = meter.count {
                 decision = await counter.take(amount, nowMilliseconds: now, deadline: deadline)
             }
+            if isReplicated, case .taken(let status)? = decision, case .inFlight(let running) = meter.count,
+                await !fitsAtSite(running, limit: meter.limit)
+            {
+                decision = .refused(status)
+            }
             switch decision {
             case .taken(let status)?: appliedQuotas.record(status, of: meter)
             case .refused(let status)?:
@@ -88,6 +98,30 @@ public final class QuotaRules: Sendable {
             }
         }
         return QuotaReservation(meters: meters, tokens: tokens, appliedQuotas: appliedQuotas)
+    }
+
+    /// - Parameter count: returns the sum of the other replicas' answers.
+    public func connectReplicas(_ count: @escaping @Sendable (InFlightQuery) async -> Int) {
+        countAtReplicas.withLock { $0 = count }
+    }
+
+    /// Whether a request that has begun here is within the limit at all replicas together. If not, it has ended.
+    @inline(never)
+    private func fitsAtSite(_ running: InFlightCount, limit: Int) async -> Bool {
+        let ticket = tickets.withLock { $0.next() }
+        running.undecided.withLock { _ = $0.insert(ticket) }
+        let elsewhere = await countAtReplicas.withLock { $0 }?(InFlightQuery(subject: running.subject, ticket: ticket))
+        let fits = running.count(upTo: ticket) + (elsewhere ?? 0) <= limit
+        running.undecided.withLock { undecided in
+            undecided.remove(ticket)
+            if !fits { running.end() }
+        }
+        return fits
+    }
+
+    public func answer(_ query: InFlightQuery) -> Int {
+        tickets.withLock { $0.observe(query.ticket) }
+        return running.withLock { $0[query.subject]?.count }?.count(upTo: query.ticket) ?? 0
     }
 
     /// Remembers the meters of work whose tokens are known only after it ends.
@@ -160,9 +194,10 @@ public final class QuotaRules: Sendable {
         func counted(_ limit: Int?, _ unit: QuotaKey.Unit, _ window: QuotaKey.Window) -> QuotaMeter? {
             meter(limit) { limit in
                 // Quotas for peers are shared only among this site's nodes.
+                let isOfSite = rule.isForPeers || isReplicated && !rule.isShared
                 let key = QuotaKey(
-                    rule: rule.name, subject: subject, unit: unit, window: window, site: rule.isForPeers ? site : nil)
-                return .counted(ledger.counter(of: key, limit: limit, isShared: rule.isShared), unit, window)
+                    rule: rule.name, subject: subject, unit: unit, window: window, site: isOfSite ? site : nil)
+                return .counted(ledger.counter(of: key, limit: limit, isShared: rule.isShared || isReplicated), unit, window)
             }
         }
         // Check the purely local limit first.
@@ -173,12 +208,12 @@ public final class QuotaRules: Sendable {
         ].compactMap { $0 }
     }
 
-    /// The meter of a key's own limit. A key is valid only at the node that issued it, so the count is not shared. No rule has an empty name.
+    /// The meter of a key's own limit. It counts where the key is valid: at this node and its replicas. No rule has an empty name.
     private func meter(ofKey id: String, _ limit: Int) -> QuotaMeter {
-        let key = QuotaKey(rule: "", subject: "key:\(id)", unit: .tokens, window: .day)
+        let key = QuotaKey(rule: "", subject: "key:\(id)", unit: .tokens, window: .day, site: isReplicated ? site : nil)
         return QuotaMeter(
             rule: "", subject: "this key", limit: limit,
-            count: .counted(ledger.counter(of: key, limit: limit, isShared: false), .tokens, .day))
+            count: .counted(ledger.counter(of: key, limit: limit, isShared: isReplicated), .tokens, .day))
     }
 
     /// Tokens that a key with a limit of its own has used since midnight.
@@ -229,7 +264,7 @@ public final class QuotaRules: Sendable {
         running.withLock { running in
             if let known = running[subject]?.count { return known }
             if running.count >= Self.maxEntries { running = running.filter { $0.value.count != nil } }
-            let created = InFlightCount()
+            let created = InFlightCount(of: subject)
             running[subject] = Running(count: created)
             return created
         }
@@ -335,21 +370,6 @@ final class QuotaMeter: Sendable {
 
     /// The retry delay at the concurrency limit. It is a guess, because nobody knows when a request will end.
     private static let concurrencyRetrySeconds = 1.0
-}
-
-/// The number of in-flight requests of one subject.
-final class InFlightCount: Sendable {
-    private let running = Atomic<Int>(0)
-
-    var value: Int { running.load(ordering: .relaxed) }
-
-    func begin(limit: Int) -> Bool {
-        if running.add(1, ordering: .relaxed).newValue <= limit { return true }
-        end()
-        return false
-    }
-
-    func end() { running.subtract(1, ordering: .relaxed) }
 }
 
 /// A request's reservation on the quotas that apply to it.

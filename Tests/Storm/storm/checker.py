@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from .history import History
-from .rules import amplification, answers, batches, findings, idling, jobs, labels, policies, resources
+from .rules import amplification, answers, batches, findings, idling, jobs, keys, labels, policies, resources
 from .rules.evidence import Evidence, Violation
 
 RULES = (
@@ -16,6 +16,7 @@ RULES = (
     findings.long_refusals_have_a_finding,
     idling.no_server_idles,
     jobs.jobs_outlast_an_empty_listing, jobs.jobs_are_neither_lost_nor_doubled, jobs.hours_are_counted_once,
+    keys.revoked_keys_stay_revoked, keys.new_keys_work_at_each_replica,
     labels.labelled_data_stays_at_allowed_sites, labels.stored_data_is_visible,
     policies.data_stays_at_allowed_sites, policies.nothing_private_in_files, policies.quotas_hold,
     policies.accounts_agree, policies.answers_are_accounted,

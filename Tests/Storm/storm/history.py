@@ -309,6 +309,33 @@ class Load:
     ended: float = NEVER
 
 
+class KeyAction(str, enum.Enum):
+    MAKE = "make"
+    USE = "use"
+    REVOKE = "revoke"
+
+
+@dataclass
+class KeyCall:
+    """A call about an API key, to one of two replicas."""
+
+    action: KeyAction
+    key: str
+    node: str
+    began: float
+    ended: float = NEVER
+    #: 0 if there was no answer.
+    status: int = 0
+    replicas_away: list[str] = field(default_factory=list)
+
+    @property
+    def is_success(self) -> bool:
+        return 200 <= self.status < 300
+
+    def holds_for(self, later: KeyCall) -> bool:
+        return self.is_success and later.node not in self.replicas_away
+
+
 @dataclass
 class Leak:
     """A prompt, an answer or a token in a file that must have none."""
@@ -328,6 +355,7 @@ class History:
     results: list[LineResult] = field(default_factory=list)
     data: list[Data] = field(default_factory=list)
     calls: list[Call] = field(default_factory=list)
+    key_calls: list[KeyCall] = field(default_factory=list)
     sightings: list[Sighting] = field(default_factory=list)
     stalls: list[Stall] = field(default_factory=list)
     connections: list[Connections] = field(default_factory=list)

@@ -32,27 +32,31 @@ class SetupError(Exception):
 
 
 class Node:
-    def __init__(self, recorder: Recorder, site: str, program: pathlib.Path, folder: pathlib.Path) -> None:
+    def __init__(self, recorder: Recorder, site: str, program: pathlib.Path, folder: pathlib.Path,
+                 is_second: bool = False) -> None:
         self.recorder, self.site, self.program = recorder, site, program
+        self.name = "n2" if is_second else "n1"
+        self.id = f"{site}/{self.name}"
+        stem = f"{site}-n2" if is_second else site
         self.api_port, self.mesh_port = free_port(), free_port()
         #: Where its connections come from.
-        self.address = f"127.0.1.{SITES.index(site) + 1}"
+        self.address = f"127.0.{2 if is_second else 1}.{SITES.index(site) + 1}"
         #: The node's own disk. The files that the storm writes are beside it, so that a full disk does not stop those.
-        self.disk = folder / site
+        self.disk = folder / stem
         self.disk.mkdir()
-        self.configuration, self.log = folder / f"{site}.json5", folder / f"{site}.log"
-        self.slow_disk_flag = folder / f"{site}.slow"
+        self.configuration, self.log = folder / f"{stem}.json5", folder / f"{stem}.log"
+        self.slow_disk_flag = folder / f"{stem}.slow"
         #: Lists the marks that the node has written to any file: see preload.c.
-        self.write_log = folder / f"{site}.writes"
+        self.write_log = folder / f"{stem}.writes"
         self.write_log.touch()
-        self.clock = Clock(folder, name=site)
+        self.clock = Clock(folder, name=stem)
         self.clock_error_seconds = 0
         self.environment = {
             **self.clock.environment, "LD_PRELOAD": f"{self.clock.environment['LD_PRELOAD']} {folder / 'preload.so'}",
             "STORM_ADDRESS": self.address, "STORM_SLOW_DISK": str(self.slow_disk_flag),
             "STORM_WRITE_LOG": str(self.write_log), "HOME": str(folder), "PATH": os.environ["PATH"]}
         self.settings: Settings = {
-            "federation": "storm", "site": site, "node": "n1", "stateDirectory": str(self.disk / "state"),
+            "federation": "storm", "site": site, "node": self.name, "stateDirectory": str(self.disk / "state"),
             "listen": {"api": f"127.0.0.1:{self.api_port}", "mesh": f"127.0.0.1:{self.mesh_port}"},
             "trust": {"caFile": str(self.disk / "ca.pem"), **self.key_files("node")}, **common_settings()}
         self.client = httpx.AsyncClient(
@@ -80,14 +84,15 @@ class Node:
         """Founds or joins the federation with the real commands, so that its certificate can be renewed."""
         listen = self.settings["listen"]
         # With a server of the storm's own, the commands do not search the machine for one.
-        options = ["--node", "n1", "--listen-api", listen["api"], "--listen-mesh", listen["mesh"],
+        options = ["--node", self.name, "--listen-api", listen["api"], "--listen-mesh", listen["mesh"],
                    "--server", f"http://127.0.0.1:{free_port()}/v1"]
         if founder is self:
             await self.command("federation", "create", "storm", "--directory", self.disk.with_name("federation"),
                                "--site", self.site, "--node-directory", self.disk, *options)
             self.settings["trust"]["issuer"] = self.key_files("issuer")
         else:
-            invitation = await founder.command("federation", "invite", self.site, "--node", founder.client.base_url)
+            invitation = await founder.command("federation", "invite", self.site, "--node", founder.client.base_url,
+                                               *["--add-nodes"] * (self.site == founder.site))
             await self.command("federation", "join", invitation, "--directory", self.disk, *options)
 
     def write_configuration(self) -> None:

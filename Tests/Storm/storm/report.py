@@ -31,6 +31,7 @@ def summary(history: History) -> str:
         f"  errors: {', '.join(f'{count} {code}' for code, count in errors.most_common()) or 'none'}",
         describe_labelled_work(history),
         *describe_swaps(history),
+        *describe_keys(history),
         f"  health: {len(history.health)} samples; {len(list(due_findings(Evidence(history))))} findings were due",
         *map(describe_life, long_lives(history))])
 
@@ -40,6 +41,14 @@ def describe_labelled_work(history: History) -> str:
     refused = sum(call.error_code == "data_policy_refused" for call in history.calls)
     return (f"  labelled work: {len(history.data)} pieces of data, {sum(data.is_stored for data in history.data)} "
             f"stored, {len(ran)} seen by servers; {refused} of {len(history.calls)} calls refused for their label")
+
+
+def describe_keys(history: History) -> list[str]:
+    calls = history.key_calls
+    if not calls:
+        return []
+    return [f"  replicas: {sum(call.is_success for call in calls)} of {len(calls)} calls about keys succeeded; "
+            f"{sum(bool(call.replicas_away) for call in calls)} named a replica as away"]
 
 
 def count_swaps(history: History) -> int:

@@ -11,10 +11,11 @@ from .batches import Batches
 from .clients import Clients
 from .faults import Faults
 from .federation import Federation
-from .history import NEVER, History, Kind, Recorder
+from .history import NEVER, History, Kind, Recorder, Recovery
 from .labelled_work import LabelledWork
 from .monitor import Monitor
 from .node import SetupError
+from .replicas import ReplicatedSite
 from .topology import OFFERS, SITES
 
 #: After the last fault, servers are this fast, so that the batches end soon.
@@ -31,9 +32,11 @@ async def run_storm(seed: int, seconds: float, program: pathlib.Path, old_progra
     programs = {site: old_program if old_program and site in upgraded else program for site in SITES}
     # The last release has no shared jobs.
     shares_jobs = seed % 2 == 1 and not any(offer.backend == "job" and offer.site in upgraded for offer in OFFERS)
+    # Nor has it replicas.
+    has_replica = SITES[0] not in upgraded
     recorder = Recorder()
     async with contextlib.AsyncExitStack() as stack:
-        federation = Federation(recorder, folder, programs, stack, shares_jobs)
+        federation = Federation(recorder, folder, programs, stack, shares_jobs, has_replica)
         left_out = federation.machine.left_out
         if not old_program:
             left_out[Kind.UPGRADE] = "the last release's program is not available"
@@ -51,11 +54,25 @@ async def run_storm(seed: int, seconds: float, program: pathlib.Path, old_progra
 async def warm_up(federation: Federation, seed: int) -> None:
     """Waits for full service, and begins the history there."""
     recorder = federation.recorder
-    for recovery in await inspection.await_service(federation, Clients(recorder, federation.nodes, seed)):
+    recoveries = await inspection.await_service(federation, Clients(recorder, federation.nodes, seed))
+    for recovery in recoveries + await await_replicas(federation, seed):
         if recovery.ended == NEVER:
             raise SetupError(f"even without faults, it is not true that {recovery.what}: {recovery.last_problem}")
     recorder.history = History()
     recorder.begin()
+
+
+async def await_replicas(federation: Federation, seed: int) -> list[Recovery]:
+    if not federation.replica:
+        return []
+    site = ReplicatedSite(federation, federation.replica, seed)
+    return [await inspection.repeat(federation.recorder, "the replicas agree", site.disagreement)]
+
+
+async def shake_replicas(federation: Federation, seed: int, until: float) -> None:
+    if federation.replica:
+        site = ReplicatedSite(federation, federation.replica, seed)
+        await asyncio.gather(site.keep_failing(until), site.keep_using_keys(until))
 
 
 async def blow(federation: Federation, steps: list[plan.Step], seed: int, seconds: float,
@@ -76,7 +93,7 @@ async def blow(federation: Federation, steps: list[plan.Step], seed: int, second
                        for offer in federation.swapped_offers]
     bursts = asyncio.create_task(clients.keep_bursting(until=seconds))
     await asyncio.gather(clients.keep_sending(until=seconds), labelled_work.keep_sending(until=seconds),
-                         faults.run(steps))
+                         faults.run(steps), shake_replicas(federation, seed, until=seconds))
 
     batches.calm_at = recorder.now()
     for server in federation.all_servers():
@@ -85,6 +102,7 @@ async def blow(federation: Federation, steps: list[plan.Step], seed: int, second
     # A fatal prompt is a fault for as long as it may be tried again.
     await finish(faults.followers, inspection.PATIENCE_SECONDS)
     recorder.history.recoveries = await inspection.await_service(federation, clients) + await turns
+    recorder.history.recoveries += await await_replicas(federation, seed)
     has_recovered = recorder.history.has_recovered
     open_requests = [*clients.tasks, *swapped_clients, bursts]
     await asyncio.gather(finish(open_requests, inspection.PATIENCE_SECONDS if has_recovered else 0),

@@ -2,7 +2,7 @@
 
 | Site          | Part                                                                  |
 |---------------|-----------------------------------------------------------------------|
-| `home`        | Users send their requests here.                                       |
+| `home`        | Users send their requests here. It has a replica without models.      |
 | `store`       | Users have stored data here too, which they then use through `home`.  |
 | `far`         | Runs the models.                                                      |
 | `gone`        | Its node is down. `home` submits to its Globus Compute endpoint.      |
@@ -31,6 +31,7 @@ from testkit.processes import free_port, wait_for
 from testkit.rigs.harness import contents
 from testkit.rigs.job_sites import Node, Sites
 from testkit.rigs.nodes import TOKENS, tell, write_configuration
+from testkit.rigs.replicas import present_replicas, write_secret
 from testkit.stand_ins.globus_emulation import CLIENT, ENDPOINT, SECRET, emulation
 from testkit.ways.traced_text import BREAKS_STREAM, CUTS_ANSWER, FAILS, TEXT_PATTERN, WORKS, Text, TracingServer
 
@@ -235,6 +236,7 @@ class RuledSites(Sites):
             north,
             HOME,
             **self.entry_settings(HOME),
+            siteSecretFile=write_secret(self.folder / "site.secret"),
             links=[link],
             modelGroups=groups | {"tied-group": ["home-tied", "far-tied"]},
             models=[
@@ -246,6 +248,8 @@ class RuledSites(Sites):
                 *[self.model(HOME, name, BREAKS_STREAM) for name in TWINS],
             ],
         )
+        secret = self.by_site[HOME].settings["siteSecretFile"]
+        self.replica = self.start_node(north, HOME, "n2", **self.entry_settings(HOME), siteSecretFile=secret)
 
     def model(self, site: str, name: str, upstream: str = WORKS) -> dict:
         backend = {"kind": "openai", "url": self.servers[site].url, "upstreamModel": upstream, "slots": 256}
@@ -290,6 +294,9 @@ class RuledSites(Sites):
         }
 
     def start(self, authority: Authority, site: str, **settings: object) -> None:
+        self.by_site[site] = self.start_node(authority, site, "n1", **settings)
+
+    def start_node(self, authority: Authority, site: str, node_name: str, **settings: object) -> Node:
         name = site.rpartition(":")[2]
         seeds = [node.settings["listen"]["mesh"] for other, node in self.by_site.items() if other != LINKED]
         residency = [{"users": [f"resident-of-{name}"], "sites": [name]}]
@@ -315,10 +322,10 @@ class RuledSites(Sites):
         health = {"intervalSeconds": 0.2 if site == GONE else 30}
         path = write_configuration(
             self.folder,
-            authority.issue(name, "n1"),
+            authority.issue(name, node_name),
             authority.federation,
             name,
-            "n1",
+            node_name,
             seeds,
             data=data,
             quotas=quotas,
@@ -329,17 +336,18 @@ class RuledSites(Sites):
             **settings,
         )
         tell(path, [authority.admission(admitted.rpartition(":")[2]) for admitted in SITES])
-        node = self.by_site[site] = Node(path, None)
+        node = Node(path, None)
         self.enter_context(node.client)
         self.enter_context(node.running)
         node.start()
+        return node
 
     def await_models(self) -> None:
         offered = {(site, entry["id"]) for site, node in self.by_site.items() for entry in node.settings["models"]}
         home = self.by_site[HOME]
 
-        def running() -> set[tuple[str, str]]:
-            models = home.read("/mesh/catalog")["models"]
+        def running(node: Node) -> set[tuple[str, str]]:
+            models = node.read("/mesh/catalog")["models"]
             return {
                 (offer["site"], entry["id"])
                 for entry in models
@@ -351,7 +359,8 @@ class RuledSites(Sites):
             links = home.read("/mesh/topology")["links"]
             return any(link["exchangedSecondsAgo"] is not None for link in links if link["to"] == f"{GONE}/n1")
 
-        wait_for("all models run", lambda: running() == offered, SECONDS)
+        wait_for("all models run", lambda: running(home) == offered, SECONDS)
+        wait_for("the replicas meet", lambda: present_replicas(home) and (FAR, "chat") in running(self.replica), SECONDS)
         # The first handshakes over the link would otherwise compete with all cells.
         wait_for("the link works", lambda: succeeded(self.user("anyone").post("/v1/completions", LINK_PROBE)), SECONDS)
         # Direct submission does not rely on what third nodes say.
@@ -369,7 +378,7 @@ class RuledSites(Sites):
     def texts_on_disks(self) -> dict[str, set[str]]:
         """For each text, the sites whose state directory or log has it."""
         found = collections.defaultdict(set)
-        for site, node in self.by_site.items():
+        for site, node in [*self.by_site.items(), (HOME, self.replica)]:
             files = [*contents(pathlib.Path(node.settings["stateDirectory"])).values(), node.log_file.read_bytes()]
             for value in TEXT_PATTERN.findall(b"\n".join(files)):
                 found[value.decode()].add(site)
@@ -400,9 +409,10 @@ class RuledSites(Sites):
             # One reload serves all who have waited for the lock.
             tokens = [entry for entry in home.settings["tokens"] if entry["name"] not in self.removed_names]
             if tokens != home.settings["tokens"]:
-                home.settings["tokens"] = tokens
-                home.path.write_text(json.dumps(home.settings))
-                succeeded(self.operator(HOME).post("/mesh/reload"))
+                for node in (home, self.replica):
+                    node.settings["tokens"] = tokens
+                    node.path.write_text(json.dumps(node.settings))
+                    succeeded(self.operator(HOME).at(node).post("/mesh/reload"))
 
     def purge(self, site: str, name: str) -> None:
         succeeded(self.operator(site).post("/mesh/purge", {"user": name}))

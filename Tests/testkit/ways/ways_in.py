@@ -107,6 +107,15 @@ def here_and_elsewhere(way: Way, store: Callable[[Call], str]) -> list[Way]:
     ]
 
 
+def at_replica(way: Way) -> Way:
+    """The way at the replica of `home`. Keys, rules and stored data still come from the first node."""
+
+    def use(call: Call) -> Outcome:
+        return way.use(dataclasses.replace(call, user=call.user.at(call.sites.replica)))
+
+    return dataclasses.replace(way, name=f"{way.name}, at a replica", use=use)
+
+
 def reading(name: str, route: str, path: str | None = None, **traits: object) -> Way:
     method, pattern = route.split()
 
@@ -270,7 +279,7 @@ READING = [
     ),
 ]
 
-#: These list only what the node itself stores.
+#: These list only what the site itself stores.
 LISTS = [
     reading(f"list {name}", f"GET {path}", f"{path}?limit=100", is_list=True, store=store, stored_at=HOME)
     for name, path, store in [
@@ -285,10 +294,14 @@ RESPONSE_OF_LINE = dataclasses.replace(
     PREVIOUS_RESPONSE, name="previous response of a batch line", store=response_of_line, stored_at=HOME
 )
 
-WAYS = [
+WAYS_AT_FIRST_NODE = [
     RESPONSE_OF_LINE,
     *REQUESTS,
     *STORED_WORK,
     *LISTS,
     *[placed for way, store in DERIVED_WORK + READING for placed in here_and_elsewhere(way, store)],
 ]
+
+#: One way of each kind.
+REPLICATED = (CHAT, "batch", "table", "previous response", "download results", "cancel a batch", "list batches")
+WAYS = WAYS_AT_FIRST_NODE + [at_replica(way) for way in WAYS_AT_FIRST_NODE if way.name in REPLICATED]

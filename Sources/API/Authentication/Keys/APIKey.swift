@@ -78,6 +78,9 @@ package final class APIKey: Sendable {
         }
     }
 
+    /// Takes note of a use at another replica, which stores it itself.
+    package func noteUse(at seconds: UInt64) { use.withLock { $0.lastUsedAt = max($0.lastUsedAt, seconds) } }
+
     /// Whether the key may be used from an address. An unknown address matches no block.
     ///
     /// - Parameter address: takes a system call, so it is evaluated only for a key that is limited to networks.
@@ -117,8 +120,10 @@ package final class KeyOwner: Sendable {
     func recordIdentity(_ identity: UserIdentity, at nowSeconds: UInt64, recheckSeconds: UInt64) -> Bool {
         state.withLock {
             if $0.user.identity == identity, nowSeconds < $0.seenAt + recheckSeconds { return false }
-            if $0.user.identity != identity { $0.user = RequestUser(identity) }
-            $0.seenAt = nowSeconds
+            let hasChanged = $0.user.identity != identity
+            if hasChanged { $0.user = RequestUser(identity) }
+            // Replicas keep the identity that was seen last, so a change must count as later, whatever the clock says.
+            $0.seenAt = hasChanged ? max(nowSeconds, $0.seenAt + 1) : nowSeconds
             return true
         }
     }

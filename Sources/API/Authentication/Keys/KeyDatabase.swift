@@ -103,28 +103,47 @@ package actor KeyDatabase {
     }
 
     /// - Parameter evicted: the IDs of the keys evicted to make room.
-    func insert(_ key: APIKey, insteadOf evicted: [String]) throws(StorageError) {
-        let owner = key.owner.current
+    func insert(_ key: APIKey, insteadOf evicted: [String]) throws(StorageError) { try save([key], removing: evicted) }
+
+    /// Of a key that exists already, only the end and the owner's identity change.
+    func save(_ keys: [APIKey], removing removed: [String]) throws(StorageError) {
         try database.transaction { (database) throws(StorageError) in
-            try Self.write(owner, database)
-            var statement = try database.prepare("INSERT INTO keys VALUES (?, ?, ?, ?, ?, ?, ?, 0, 0, 0, ?)")
-            try statement.bind(1, key.id)
-            try statement.bind(2, key.digest.hex)
-            try statement.bind(3, key.owner.subject)
-            try statement.bind(4, key.name)
-            try statement.bind(5, Int64(clamping: key.createdAt))
-            try statement.bind(6, Int64(clamping: key.expiresAt))
-            try statement.bind(7, try Self.json(key.limits))
-            try statement.bind(8, key.token?.hex)
-            try statement.run()
-            try Self.delete(evicted, database)
+            for key in keys { try Self.write(key, database) }
+            try Self.delete(removed, database)
         }
+    }
+
+    private static func write(_ key: APIKey, _ database: borrowing Database) throws(StorageError) {
+        let owner = key.owner.current
+        try write(owner, database)
+        var statement = try database.statement(
+            """
+            INSERT INTO keys VALUES (?, ?, ?, ?, ?, ?, ?, 0, 0, 0, ?)
+            ON CONFLICT (id) DO UPDATE SET expires_at = max(expires_at, excluded.expires_at)
+            """)
+        try statement.bind(1, key.id)
+        try statement.bind(2, key.digest.hex)
+        try statement.bind(3, key.owner.subject)
+        try statement.bind(4, key.name)
+        try statement.bind(5, Int64(clamping: key.createdAt))
+        try statement.bind(6, Int64(clamping: key.expiresAt))
+        try statement.bind(7, try json(key.limits))
+        // NULL would bind the key to whichever token has its owner's name at the next start.
+        try statement.bind(8, key.token?.hex ?? (owner.user.identity.isStatic ? "" : nil))
+        try statement.run()
+    }
+
+    func revokedIDs() throws(StorageError) -> [String] {
+        var rows = try database.prepare("SELECT id FROM revoked")
+        var ids: [String] = []
+        while try rows.step() { ids.append(rows.text(0) ?? "") }
+        return ids
     }
 
     func recordIdentity(_ owner: KeyOwner) throws(StorageError) { try Self.write(owner.current, database) }
 
     private static func write(_ owner: KeyOwner.State, _ database: borrowing Database) throws(StorageError) {
-        var statement = try database.prepare(
+        var statement = try database.statement(
             """
             INSERT INTO owners VALUES (?, ?, ?)
             ON CONFLICT (subject) DO UPDATE SET identity = excluded.identity, seen_at = excluded.seen_at
@@ -155,14 +174,22 @@ package actor KeyDatabase {
     }
 
     private static func delete(_ ids: [String], _ database: borrowing Database) throws(StorageError) {
-        guard !ids.isEmpty else { return }
-        var statement = try database.prepare("DELETE FROM keys WHERE id = ?")
         for id in ids {
-            try statement.bind(1, id)
-            try statement.run()
-            statement.reset()
+            guard let subject = try subject(ofKey: id, database) else { continue }
+            var key = try database.statement("DELETE FROM keys WHERE id = ?")
+            try key.bind(1, id)
+            try key.run()
+            var owner = try database.statement(
+                "DELETE FROM owners WHERE subject = ?1 AND NOT EXISTS (SELECT 1 FROM keys WHERE subject = ?1)")
+            try owner.bind(1, subject)
+            try owner.run()
         }
-        try database.execute("DELETE FROM owners WHERE subject NOT IN (SELECT subject FROM keys)")
+    }
+
+    private static func subject(ofKey id: String, _ database: borrowing Database) throws(StorageError) -> String? {
+        var row = try database.statement("SELECT subject FROM keys WHERE id = ?")
+        try row.bind(1, id)
+        return try row.step() ? row.text(0) : nil
     }
 
     func scrubDeletedData() throws(StorageError) { try database.scrubDeletedData() }

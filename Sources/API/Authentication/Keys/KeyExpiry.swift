@@ -16,9 +16,8 @@ extension KeyStore {
     package func expiring(of subject: String?, nowSeconds: UInt64) -> [APIKey] {
         // Where all keys are short-lived, a new one must still end the warning.
         let horizon = nowSeconds + min(Self.warningSeconds, UInt64(settings.maximumDays) * 86_400 / 2)
-        let ending = state.withLock { Array($0.byID.values) }.filter {
-            $0.expiresAt < horizon && (subject == nil || $0.owner.subject == subject)
-        }
+        let keys = state.withLock { state in subject.map(state.keys(of:)) ?? Array(state.byID.values) }
+        let ending = keys.filter { $0.expiresAt < horizon }
         return ending.filter { key in
             nowSeconds < key.used.lastUsedAt + Self.warningSeconds
                 && refusal(of: key.owner, token: key.token, nowSeconds: nowSeconds) == nil
@@ -50,7 +49,10 @@ extension KeyStore {
             throw APIError(409, code: "key_not_extendable", "key \(id) would still not work: \(refusal.message)")
         }
         let expiresAt = try expiry(after: seconds, of: key.owner.current.user.identity, nowSeconds: nowSeconds)
-        do throws(StorageError) { try await storage.extend(id, until: expiresAt) } catch {
+        do throws(StorageError) {
+            try await storage.extend(id, until: expiresAt)
+            try await records?.publish([key.extended(until: expiresAt).record])
+        } catch {
             log(.error, "a key could not be saved: \(error)")
             throw .unsaved("the key could not be saved", error)
         }
@@ -75,7 +77,7 @@ extension APIKey {
         return AuthenticationRefusal(code: "key_expired", "this key has expired; \(advice)")
     }
 
-    fileprivate func extended(until end: UInt64) -> APIKey {
+    func extended(until end: UInt64) -> APIKey {
         APIKey(
             id: id, name: name, digest: digest, owner: owner, token: token, createdAt: createdAt,
             expiresAt: max(expiresAt, end), limits: limits, use: used)

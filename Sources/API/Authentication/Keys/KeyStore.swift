@@ -30,6 +30,7 @@ package final class KeyStore: Sendable {
         var byDigest: [SHA256Digest: APIKey] = [:]
         package var byID: [String: APIKey] = [:]
         var owners: [String: KeyOwner] = [:]
+        private var idsBySubject: [String: Set<String>] = [:]
         /// Owners of other things that act on their behalf, such as batches, while those reference them.
         package var followedOwners: [String: WeakOwner] = [:]
         /// Keys that are revoked in memory but still in the database, by ID, so that the revocation can be retried.
@@ -39,13 +40,19 @@ package final class KeyStore: Sendable {
             byDigest[key.digest] = key
             byID[key.id] = key
             owners[key.owner.subject] = key.owner
+            idsBySubject[key.owner.subject, default: []].insert(key.id)
         }
+
+        func keys(of subject: String) -> [APIKey] { idsBySubject[subject, default: []].compactMap { byID[$0] } }
 
         /// Removes a key, and its owner if it was their last.
         package mutating func remove(_ key: APIKey) {
             byDigest[key.digest] = nil
             byID[key.id] = nil
-            if !byID.values.contains(where: { $0.owner.subject == key.owner.subject }) { owners[key.owner.subject] = nil }
+            idsBySubject[key.owner.subject]?.remove(key.id)
+            guard idsBySubject[key.owner.subject]?.isEmpty != false else { return }
+            idsBySubject[key.owner.subject] = nil
+            owners[key.owner.subject] = nil
         }
     }
 
@@ -54,7 +61,7 @@ package final class KeyStore: Sendable {
     package let roles: RoleRules
     package let site: String
     /// The names that the site had before. Its older keys have them.
-    private let formerSites: [String]
+    let formerSites: [String]
     package let state: Locked<State>
     /// The logins at the users' page, by the SHA-256 of their tokens.
     let sessions = Locked<[SHA256Digest: PageSession]>([:])
@@ -62,6 +69,8 @@ package final class KeyStore: Sendable {
     /// Returns the SHA-256 of the static token currently configured under a name.
     package let staticToken: @Sendable (String) -> SHA256Digest?
     package let users: UserStore?
+    /// Nil unless the node is a replica.
+    let records: RecordLog?
     package let log: @Sendable (LogLevel, String) -> Void
 
     /// Opens the database. A damaged file is moved aside and logged.
@@ -74,7 +83,7 @@ package final class KeyStore: Sendable {
     package init(
         path: String, site: String, formerSites: [String] = [], settings: KeySettings, roles: RoleRules = RoleRules(),
         thread: StorageThread,
-        nowSeconds: UInt64, users: UserStore? = nil,
+        nowSeconds: UInt64, users: UserStore? = nil, records: RecordLog? = nil,
         staticToken: @escaping @Sendable (String) -> SHA256Digest?, replacedTokens: Set<String> = [],
         log: @escaping @Sendable (LogLevel, String) -> Void
     ) throws(StorageError) {
@@ -95,6 +104,7 @@ package final class KeyStore: Sendable {
         self.formerSites = formerSites
         self.staticToken = staticToken
         self.users = users
+        self.records = records
         self.log = log
         storage = KeyDatabase(database: database, thread: thread)
     }
@@ -105,14 +115,8 @@ package final class KeyStore: Sendable {
         guard let site = KeyText.site(token) else {
             return .refused(AuthenticationRefusal(code: "invalid_key", "this looks like an API key, but is malformed"))
         }
-        guard site == self.site || formerSites.contains(site) else {
-            return .refused(
-                AuthenticationRefusal(
-                    code: "key_of_other_site",
-                    "this key was created at the site \(site) and is valid only there; this is \(self.site)"))
-        }
         guard let key = state.withLock({ $0.byDigest[digest] }) else {
-            return identifySession(token, digest: digest, nowSeconds: nowSeconds)
+            return identifySession(token, of: site, digest: digest, nowSeconds: nowSeconds)
         }
         if let refusal = refusal(of: key, nowSeconds: nowSeconds) { return .refused(refusal) }
         if let use = key.recordUse(nowSeconds: nowSeconds) { save { try await $0.recordUse(key.id, use) } }
@@ -187,7 +191,10 @@ package final class KeyStore: Sendable {
         guard let owner, owner.recordIdentity(identity, at: nowSeconds, recheckSeconds: settings.recheckSeconds) else {
             return
         }
-        save { try await $0.recordIdentity(owner) }
+        save { [self] storage in
+            try await storage.recordIdentity(owner)
+            try await records?.publish(list(of: owner.subject).map(\.record))
+        }
     }
 
     /// Returns an owner object for something that acts on a user's behalf. `recordIdentity` updates it for as long as it is referenced.
@@ -259,6 +266,7 @@ extension KeyStore {
         let evicted = try reserve(key, nowSeconds: nowSeconds)
         do throws(StorageError) {
             try await storage.insert(key, insteadOf: evicted.map(\.id))
+            try await records?.publish([key.record] + evicted.map { APIKey.revocation(id: $0.id) })
         } catch {
             state.withLock { $0.remove(key) }
             log(.error, "a key could not be saved: \(error)")
@@ -298,7 +306,7 @@ extension KeyStore {
     private func reserve(_ key: APIKey, nowSeconds: UInt64) throws(APIError) -> [APIKey] {
         func limitReached(_ message: String) -> APIError { APIError(409, code: "too_many_keys", message) }
         return try state.withLock { (state) throws(APIError) in
-            let ownerKeys = state.byID.values.filter { $0.owner.subject == key.owner.subject }
+            let ownerKeys = state.keys(of: key.owner.subject)
             var evicted = ownerKeys.filter { $0.expiresAt <= nowSeconds }.sorted { $0.expiresAt < $1.expiresAt }
             let activeCount = ownerKeys.count - evicted.count
             guard activeCount < settings.perUser else {
@@ -321,7 +329,7 @@ extension KeyStore {
 
     /// Keys of one owner, or of all; the newest first.
     package func list(of subject: String?) -> [APIKey] {
-        state.withLock { Array($0.byID.values) }.filter { subject == nil || $0.owner.subject == subject }
+        state.withLock { state in subject.map(state.keys(of:)) ?? Array(state.byID.values) }
             .sorted { ($0.createdAt, $0.id) > ($1.createdAt, $1.id) }
     }
 
@@ -357,6 +365,7 @@ extension KeyStore {
         // Update memory first: the key stops working now, even if the disk write fails.
         state.withLock { $0.remove(key) }
         do throws(StorageError) {
+            try await records?.publish([APIKey.revocation(id: id)])
             try await storage.remove([id])
             state.withLock { $0.unsavedRevocations[id] = nil }
         } catch {
@@ -384,10 +393,11 @@ extension KeyStore: PersonalStore {
         func isUser(_ owner: KeyOwner) -> Bool {
             owner.subject == user || owner.current.user.identity.username.lowercased() == user.lowercased()
         }
-        sessions.withLock { $0 = $0.filter { !isUser($0.value.owner) } }
+        try await closeSessions { isUser($0.value.owner) }
         let keys = list(of: nil).filter { isUser($0.owner) }
         for key in keys { _ = try await revoke(key.id, of: nil) }
         try await storage.scrubDeletedData()
+        try await records?.scrubDeletedData()
         return keys.count
     }
 }

@@ -1,5 +1,7 @@
 import APITypes
+import Base
 import Gossip
+import OperatingSystem
 import Trust
 
 /// A person whom an operator has added to this node, in place of an identity provider. Rules treat them as the holder of a static token.
@@ -25,6 +27,13 @@ package struct LocalUser: Sendable, Equatable {
         token = SHA256Digest.of(identity.subject)
     }
 
+    /// Tells people of one name apart, for an operator.
+    package static func choices(among users: [LocalUser]) -> String {
+        users.sorted { ($0.createdAt, $0.id) < ($1.createdAt, $1.id) }
+            .map { "\($0.id) (added by \($0.createdBy) at \(Timestamp.text(seconds: $0.createdAt)))" }.joined(
+                separator: " or ")
+    }
+
     /// The name in the form in which it is stored: in lower case.
     ///
     /// - Throws: 400 if it has characters that would need quoting in rules, headers or folders, or could pass for another site's user.
@@ -46,7 +55,7 @@ package struct LocalUser: Sendable, Equatable {
 
 /// A secret by which a local user gets in, stored as its SHA-256.
 package struct UserSecret: Sendable, Equatable {
-    package enum Kind: String, Sendable {
+    package enum Kind: String, Codable, CaseIterable, Sendable {
         /// The secret of a link, which is exchanged once for a login.
         case link
         /// The token that a browser keeps.

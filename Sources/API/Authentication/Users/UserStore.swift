@@ -14,22 +14,28 @@ package actor UserStore {
     static let maxLoginsPerUser = 16
     static let loginSeconds: UInt64 = 365 * 86_400
 
-    private struct State {
+    struct State {
         var users: [String: LocalUser] = [:]
         var secrets: [SHA256Digest: UserSecret] = [:]
     }
 
     private let thread: StorageThread
     package nonisolated var unownedExecutor: UnownedSerialExecutor { thread.asUnownedSerialExecutor() }
-    private let database: Database
-    private nonisolated let state: Locked<State>
+    let database: Database
+    nonisolated let state: Locked<State>
     private nonisolated let site: String
     private nonisolated let log: Logger
-    /// Users who are removed in memory but still in the database, by name, so that the removal can be retried.
-    private var unsavedRemovals: [String: LocalUser] = [:]
+    /// Nil unless the node is a replica.
+    private let records: RecordLog?
+    /// Users who are removed in memory but still in the database, by ID, so that the removal can be retried.
+    var unsavedRemovals: [String: LocalUser] = [:]
 
     /// Opens the database. A damaged file is moved aside and logged.
-    package init(path: String, site: String, thread: StorageThread, nowSeconds: UInt64, log: Logger) throws(StorageError) {
+    package init(
+        path: String, site: String, thread: StorageThread, nowSeconds: UInt64, records: RecordLog? = nil, log: Logger
+    )
+        throws(StorageError)
+    {
         let database = try DatabaseFile.open(path, migrations: UserTables.migrations, nowSeconds: nowSeconds)
         if let damaged = database.damagedFile {
             log.error("the local users are lost: restore a backup, or add them again; damaged=\(damaged)")
@@ -42,6 +48,7 @@ package actor UserStore {
         self.state = Locked(state)
         self.database = database
         self.site = site
+        self.records = records
         self.thread = thread
         self.log = log
     }
@@ -49,7 +56,9 @@ package actor UserStore {
     // MARK: Reading
 
     /// All users, by name.
-    package nonisolated var all: [LocalUser] { state.withLock { Array($0.users.values) }.sorted { $0.name < $1.name } }
+    package nonisolated var all: [LocalUser] {
+        state.withLock { Array($0.users.values) }.sorted { ($0.name, $0.id) < ($1.name, $1.id) }
+    }
 
     package nonisolated func user(id: String) -> LocalUser? { state.withLock { $0.users[id] } }
 
@@ -57,6 +66,17 @@ package actor UserStore {
     package nonisolated func user(named name: String) -> LocalUser? {
         let name = name.lowercased()
         return state.withLock { $0.users.values.first { $0.name == name } }
+    }
+
+    /// Finds the user whom an operator means, by name or by ID.
+    ///
+    /// - Throws: 409 if two replicas have each added a user of that name.
+    package nonisolated func user(meantBy text: String) throws(APIError) -> LocalUser? {
+        let named = state.withLock { $0.users.values.filter { $0.name == text.lowercased() } }
+        guard named.count > 1 else { return named.first ?? user(id: text) }
+        throw APIError(
+            409, code: "user_name_ambiguous",
+            "\(named.count) people are named \(text): give one by the id, which is \(LocalUser.choices(among: named))")
     }
 
     /// The links and logins that have not expired, by the ID of their user.
@@ -88,7 +108,7 @@ package actor UserStore {
     // MARK: Users
 
     /// - Parameter name: as `LocalUser.name(from:)` returns it.
-    package func add(_ name: String, by actor: String, nowSeconds: UInt64) throws(APIError) -> LocalUser {
+    package func add(_ name: String, by actor: String, nowSeconds: UInt64) async throws(APIError) -> LocalUser {
         guard user(named: name) == nil else {
             throw APIError(
                 409, code: "user_exists", parameter: "name",
@@ -99,84 +119,106 @@ package actor UserStore {
             throw APIError(
                 409, code: "too_many_users", "this node has \(Self.maxUsers) users, which is the limit: remove some")
         }
-        _ = try remove(name)
+        for unsaved in unsavedRemovals.values where unsaved.name == name { try erase(unsaved) }
         let user = LocalUser(id: Digest.hex(Random.bytes(8)), name: name, createdAt: nowSeconds, createdBy: actor)
         try write { (database) throws(StorageError) in try UserTables.insert(user, database) }
         state.withLock { $0.users[user.id] = user }
+        try await publish([user.record])
         return user
     }
 
     /// Removes a user. Their logins and keys stop working at once, even if the disk write fails.
     ///
     /// - Returns: nil if there is no such user.
-    package func remove(_ name: String) throws(APIError) -> LocalUser? {
-        guard let user = user(named: name) ?? unsavedRemovals[name.lowercased()] else { return nil }
+    package func remove(_ name: String) async throws(APIError) -> LocalUser? {
+        let unsaved = unsavedRemovals.values.first { $0.name == name.lowercased() || $0.id == name }
+        guard let user = try user(meantBy: name) ?? unsaved else { return nil }
+        let secrets = UserSecret.Kind.allCases.flatMap { self.secrets($0, of: user) }
+        try erase(user)
+        try await publish([LocalUser.removal(id: user.id)] + secrets.map { UserSecret.removal(digest: $0.digest.hex) })
+        return user
+    }
+
+    private func erase(_ user: LocalUser) throws(APIError) {
+        do throws(StorageError) { try delete(user) } catch {
+            throw unsaved("\(user.name) is locked out until this node restarts, but the removal could not be saved", error)
+        }
+    }
+
+    func delete(_ user: LocalUser) throws(StorageError) {
         state.withLock { state in
             state.users[user.id] = nil
             state.secrets = state.secrets.filter { $0.value.userID != user.id }
         }
-        unsavedRemovals[user.name] = user
-        let failure = "\(user.name) is locked out until this node restarts, but the removal could not be saved"
-        try write(failure: failure) { (database) throws(StorageError) in try UserTables.delete(user, database) }
-        unsavedRemovals[user.name] = nil
-        return user
+        unsavedRemovals[user.id] = user
+        try database.transaction { (database) throws(StorageError) in try UserTables.delete(user, database) }
+        unsavedRemovals[user.id] = nil
     }
 
     // MARK: Links and logins
 
     /// Makes the secret of a link, in place of the user's earlier one.
-    package func makeLink(for user: LocalUser, expiresAt: UInt64) throws(APIError) -> String {
+    package func makeLink(for user: LocalUser, expiresAt: UInt64) async throws(APIError) -> String {
         let text = Random.token()
         let link = UserSecret(digest: .of(text), kind: .link, userID: user.id, expiresAt: expiresAt)
-        try replace(secrets(.link, of: user), with: link)
+        try await replace(secrets(.link, of: user), with: link)
         return text
     }
 
     /// Exchanges the secret of a link for a login.
     ///
     /// - Returns: nil if the link is unknown, used or expired.
-    package func logIn(withLink text: String, nowSeconds: UInt64) throws(APIError)
+    package func logIn(withLink text: String, nowSeconds: UInt64) async throws(APIError)
         -> (user: LocalUser, token: String, expiresAt: UInt64)?
     {
         guard let (link, user) = find(.link, .of(text), nowSeconds: nowSeconds) else { return nil }
         let token = KeyText.make(.login, site: site)
         let login = UserSecret(digest: .of(token), kind: .login, userID: user.id, expiresAt: nowSeconds + Self.loginSeconds)
         let oldest = secrets(.login, of: user).sorted { $0.expiresAt > $1.expiresAt }.dropFirst(Self.maxLoginsPerUser - 1)
-        try replace([link] + oldest, with: login)
+        try await replace([link] + oldest, with: login)
         return (user, token, login.expiresAt)
     }
 
     /// Ends the login of one browser.
-    package func logOut(token: String) throws(APIError) {
+    package func logOut(token: String) async throws(APIError) {
         guard let login = state.withLock({ $0.secrets[.of(token)] }) else { return }
-        try replace([login], with: nil)
+        try await replace([login], with: nil)
     }
 
     /// Ends the logins of all of a user's browsers.
-    package func logOut(_ user: LocalUser) throws(APIError) { try replace(secrets(.login, of: user), with: nil) }
+    package func logOut(_ user: LocalUser) async throws(APIError) { try await replace(secrets(.login, of: user), with: nil) }
 
     private func secrets(_ kind: UserSecret.Kind, of user: LocalUser) -> [UserSecret] {
         state.withLock { $0.secrets.values.filter { $0.userID == user.id && $0.kind == kind } }
     }
 
-    private func replace(_ old: [UserSecret], with new: UserSecret?) throws(APIError) {
+    private func replace(_ old: [UserSecret], with new: UserSecret?) async throws(APIError) {
         try write { (database) throws(StorageError) in
-            for secret in old { try UserTables.delete(secret, database) }
+            for secret in old { try UserTables.deleteSecret(digest: secret.digest.hex, database) }
             if let new { try UserTables.insert(new, database) }
         }
         state.withLock { state in
             for secret in old { state.secrets[secret.digest] = nil }
             if let new { state.secrets[new.digest] = new }
         }
+        try await publish(old.map { UserSecret.removal(digest: $0.digest.hex) } + [new?.record].compactMap(\.self))
     }
 
-    private func write<Value>(
-        failure: String = "the change could not be saved", _ body: (borrowing Database) throws(StorageError) -> Value
-    ) throws(APIError) -> Value {
+    private func write<Value>(_ body: (borrowing Database) throws(StorageError) -> Value) throws(APIError) -> Value {
         do throws(StorageError) { return try database.transaction(body) } catch {
-            log.error("the local users cannot be saved: reason=\(error.message)")
-            throw .unsaved(failure, error)
+            throw unsaved("the change could not be saved", error)
         }
+    }
+
+    private func publish(_ changes: [ReplicatedRecord]) async throws(APIError) {
+        do throws(StorageError) { try await records?.publish(changes) } catch {
+            throw unsaved("the change reaches the other replicas only after this one has restarted", error)
+        }
+    }
+
+    private func unsaved(_ what: String, _ error: StorageError) -> APIError {
+        log.error("the local users cannot be saved: reason=\(error.message)")
+        return .unsaved(what, error)
     }
 }
 
@@ -185,10 +227,11 @@ extension UserStore: PersonalStore {
     package nonisolated var storeName: String { "users" }
     package nonisolated var isSourceOfRequests: Bool { true }
 
-    package func purge(user name: String) throws -> Int {
-        let named = all.first { $0.identity.subject == name }?.name ?? name
-        let removed = try remove(named)
+    package func purge(user name: String) async throws -> Int {
+        let known = all + unsavedRemovals.values
+        let purged = known.filter { $0.identity.subject == name || $0.name == name.lowercased() }
+        for user in purged { _ = try await remove(user.id) }
         try database.scrubDeletedData()
-        return removed == nil ? 0 : 1
+        return purged.count
     }
 }

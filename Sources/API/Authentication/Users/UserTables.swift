@@ -14,7 +14,15 @@ enum UserTables {
         CREATE TABLE ended (digest TEXT PRIMARY KEY, expires_at INTEGER NOT NULL) STRICT;
         CREATE TRIGGER secrets_are_ended AFTER DELETE ON secrets
           BEGIN INSERT OR REPLACE INTO ended VALUES (OLD.digest, OLD.expires_at); END;
+        """,
+        // Two replicas may each have added a person of one name.
         """
+        CREATE TABLE people (
+          id TEXT PRIMARY KEY, name TEXT NOT NULL, created_at INTEGER NOT NULL, created_by TEXT NOT NULL) STRICT;
+        INSERT INTO people SELECT id, name, created_at, created_by FROM users;
+        DROP TABLE users;
+        ALTER TABLE people RENAME TO users;
+        """,
     ]
 
     static func prune(_ database: borrowing Database, nowSeconds: UInt64) throws(StorageError) {
@@ -52,7 +60,7 @@ enum UserTables {
     }
 
     static func insert(_ user: LocalUser, _ database: borrowing Database) throws(StorageError) {
-        var insert = try database.prepare("INSERT INTO users VALUES (?, ?, ?, ?)")
+        var insert = try database.prepare("INSERT OR IGNORE INTO users VALUES (?, ?, ?, ?)")
         try insert.bind(1, user.id)
         try insert.bind(2, user.name)
         try insert.bind(3, Int64(clamping: user.createdAt))
@@ -61,7 +69,7 @@ enum UserTables {
     }
 
     static func insert(_ secret: UserSecret, _ database: borrowing Database) throws(StorageError) {
-        var insert = try database.prepare("INSERT INTO secrets VALUES (?, ?, ?, ?)")
+        var insert = try database.prepare("INSERT OR IGNORE INTO secrets VALUES (?, ?, ?, ?)")
         try insert.bind(1, secret.digest.hex)
         try insert.bind(2, secret.kind.rawValue)
         try insert.bind(3, secret.userID)
@@ -69,9 +77,9 @@ enum UserTables {
         try insert.run()
     }
 
-    static func delete(_ secret: UserSecret, _ database: borrowing Database) throws(StorageError) {
+    static func deleteSecret(digest: String, _ database: borrowing Database) throws(StorageError) {
         var delete = try database.prepare("DELETE FROM secrets WHERE digest = ?")
-        try delete.bind(1, secret.digest.hex)
+        try delete.bind(1, digest)
         try delete.run()
     }
 
@@ -85,6 +93,21 @@ enum UserTables {
         try insert.bind(1, user.id)
         try insert.bind(2, SHA256Digest.of(user.name).hex)
         try insert.run()
+    }
+
+    static func removedIDs(_ database: borrowing Database) throws(StorageError) -> [String] {
+        try texts("SELECT id FROM removed", database)
+    }
+
+    static func endedDigests(_ database: borrowing Database) throws(StorageError) -> [String] {
+        try texts("SELECT digest FROM ended", database)
+    }
+
+    private static func texts(_ sql: String, _ database: borrowing Database) throws(StorageError) -> [String] {
+        var rows = try database.prepare(sql)
+        var texts: [String] = []
+        while try rows.step() { texts.append(rows.text(0) ?? "") }
+        return texts
     }
 
     static func hasRemoved(name: String, _ database: borrowing Database) throws(StorageError) -> Bool {

@@ -18,7 +18,7 @@ extension AccessCapability {
         registry.route(
             "blocks", .post, "/mesh/blocks", role: .operate, handler: block,
             .init(
-                .operators, "Block a peer, a user, a key or a model at this node",
+                .operators, "Block a peer, a user, a key or a model at this node and its replicas",
                 text:
                     "A key goes by its id or its name. `warning` is set if the block matches nothing that this node knows.",
                 body: .init(
@@ -71,7 +71,7 @@ extension AccessCapability {
     func isolate(_ call: HTTPCall) async throws(APIError) {
         guard let request = try BlockRequest.isolation(json: try await call.body(limit: BlockRequest.maxBodyBytes)) else {
             let lifted = try await access.blocks.lift(nowSeconds: wallSeconds()) { $0.kind == .isolation }
-            await recordLifted(lifted, call)
+            await recordLifted(lifted, by: call.actor)
             return await call.json(#"{"isolated":false}"#)
         }
         await respond(try await addBlock(request, call), call, status: 201)
@@ -84,7 +84,7 @@ extension AccessCapability {
         guard let block = lifted.first else {
             throw APIError(404, code: "block_not_found", "there is no active block \(id.prefix(64)) on this node")
         }
-        await recordLifted(lifted, call)
+        await recordLifted(lifted, by: call.actor)
         await respond(block, call, status: 200)
     }
 
@@ -98,16 +98,20 @@ extension AccessCapability {
             if error.status == 503 { await blocksChanged() }
             throw error
         }
-        let subject = block.auditSubject
-        let until = block.until.map { " until \(Timestamp.text(seconds: $0))" } ?? ""
-        audit.record(.block, actor: actor, subject: subject, detail: "set\(until), block \(block.id): \(block.reason)")
-        log.warning("\(subject) blocked by \(actor)\(until): \(block.reason)")
+        record(block, by: actor)
         await blocksChanged()
         return block
     }
 
-    private func recordLifted(_ lifted: [Block], _ call: HTTPCall) async {
-        let actor = call.actor
+    func record(_ block: Block, by actor: String) {
+        let subject = block.auditSubject
+        let until = block.until.map { " until \(Timestamp.text(seconds: $0))" } ?? ""
+        audit.record(.block, actor: actor, subject: subject, detail: "set\(until), block \(block.id): \(block.reason)")
+        log.warning("\(subject) blocked by \(actor)\(until): \(block.reason)")
+    }
+
+    /// Also enforces the blocks that remain.
+    func recordLifted(_ lifted: [Block], by actor: String) async {
         for block in lifted {
             let subject = block.auditSubject
             audit.record(.block, actor: actor, subject: subject, detail: "lifted, block \(block.id)")
@@ -117,11 +121,13 @@ extension AccessCapability {
     }
 
     private func respond(_ block: Block, _ call: HTTPCall, status: Int, warning: String? = nil) async {
+        let away = block.kind == .isolation ? [] : await api.shareChanges()
         await call.json(
             JSONWriter.object {
                 describe(block, &$0)
                 if block.kind == .isolation { $0.field("isolated", true) }
                 if let warning { $0.field("warning", warning) }
+                $0.field(replicasAway: away)
             }, status: status)
     }
 
@@ -197,7 +203,7 @@ extension Block {
 extension Schema {
     fileprivate static let block: Schema = [
         "id": .text, "kind": .enumeration(BlockKind.self), "subject": .text, "reason": .text, "by": .text, "at": .time,
-        "until": .maybe(.time), "warning": .optional(.text),
+        "until": .maybe(.time), "warning": .optional(.text), "replicasAway": .replicasAway,
     ]
 
     fileprivate static let blockRequest: Schema = [

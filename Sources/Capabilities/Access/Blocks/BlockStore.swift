@@ -12,13 +12,15 @@ package final class BlockStore: Sendable {
     /// The active blocks, as the rest of the node reads them.
     package let blocks: Blocks
     private let storage: BlockDatabase
+    /// Nil unless the node is a replica.
+    private let records: RecordLog?
     private let log: @Sendable (LogLevel, String) -> Void
 
     /// Opens the database. If it is damaged, its blocks are lost, so the node isolates itself until the operator lifts the isolation.
     ///
     /// - Throws: if the file is unusable; the error says what to do.
     init(
-        path: String, thread: StorageThread, names: UserNames = UserNames(), nowSeconds: UInt64,
+        path: String, thread: StorageThread, names: UserNames = UserNames(), nowSeconds: UInt64, records: RecordLog? = nil,
         log: @escaping @Sendable (LogLevel, String) -> Void
     ) throws(StorageError) {
         let database = try DatabaseFile.open(path, migrations: BlockDatabase.migrations, nowSeconds: nowSeconds)
@@ -36,6 +38,7 @@ package final class BlockStore: Sendable {
         blocks = Blocks(names: names)
         blocks.set(found)
         self.log = log
+        self.records = records
         storage = BlockDatabase(database: database, thread: thread)
         for block in found {
             log(.warning, "active block: \(block.kind.rawValue) \(block.subject) is blocked by \(block.by): \(block.reason)")
@@ -60,7 +63,10 @@ package final class BlockStore: Sendable {
             throw APIError(
                 409, code: "too_many_blocks", "this node holds \(Block.allowed) blocks, which is the limit: lift some")
         }
-        try await persist(block, replacing: removed, "the block is active until this node restarts")
+        // A block that has ended by this node's clock may still hold by the others'.
+        let replaced = removed.filter { $0.isActive(nowSeconds: nowSeconds) }
+        let changes = [block.record] + replaced.map(\.removal)
+        try await persist(block, replacing: removed, changes, "the block is active until this node restarts")
         return block
     }
 
@@ -70,12 +76,12 @@ package final class BlockStore: Sendable {
     func lift(nowSeconds: UInt64, where matches: (Block) -> Bool) async throws(APIError) -> [Block] {
         let removed = storedBlocks(matches)
         guard !removed.isEmpty else { return [] }
-        try await persist(nil, replacing: removed.map(\.id), "the block is still active: it was to be lifted")
+        try await persist(nil, replacing: removed, removed.map(\.removal), "the block is still active: it was to be lifted")
         remove(removed)
         return removed.filter { $0.isActive(nowSeconds: nowSeconds) }
     }
 
-    private func put(_ block: Block, _ nowSeconds: UInt64) -> [String]? {
+    private func put(_ block: Block, _ nowSeconds: UInt64) -> [Block]? {
         state.withLock { stored in
             let removed = stored.filter {
                 !$0.isActive(nowSeconds: nowSeconds) || $0.kind == block.kind && $0.subject == block.subject
@@ -85,7 +91,7 @@ package final class BlockStore: Sendable {
             stored.append(block)
             // Update memory first, under the lock: the block takes effect now, even if the disk write fails.
             blocks.set(stored)
-            return removed.map(\.id)
+            return removed
         }
     }
 
@@ -98,9 +104,32 @@ package final class BlockStore: Sendable {
         }
     }
 
-    private func persist(_ block: Block?, replacing removed: [String], _ state: String) async throws(APIError) {
+    /// Takes in the blocks of the site's replicas.
+    ///
+    /// - Returns: what has changed. It is in effect, and has yet to be saved.
+    func merge(_ blocks: [Block], liftedIDs: Set<String>) -> (added: [Block], lifted: [Block]) {
+        state.withLock { stored in
+            let known = Set(stored.map(\.id))
+            let added = blocks.filter { !known.contains($0.id) }
+            let lifted = stored.filter { liftedIDs.contains($0.id) }
+            stored = (stored + added).filter { !liftedIDs.contains($0.id) }
+            self.blocks.set(stored)
+            return (added, lifted)
+        }
+    }
+
+    func save(_ blocks: [Block], liftedIDs: Set<String>) async throws(StorageError) {
+        for block in blocks { try await storage.write(block, replacing: [block.id]) }
+        if !liftedIDs.isEmpty { try await storage.write(nil, replacing: Array(liftedIDs)) }
+    }
+
+    /// - Parameter changes: for the other replicas. Nil stands for one that they do not share.
+    private func persist(_ block: Block?, replacing removed: [Block], _ changes: [ReplicatedRecord?], _ state: String)
+        async throws(APIError)
+    {
         do throws(StorageError) {
-            try await storage.write(block, replacing: removed)
+            try await storage.write(block, replacing: removed.map(\.id))
+            try await records?.publish(changes.compactMap(\.self))
         } catch {
             log(.error, "cannot save a change to the blocks: \(error)")
             throw APIError(

@@ -11,7 +11,17 @@ import Transport
 import Trust
 
 extension AccessCapability {
+    /// A ticket stays at the replica that has issued it, so that it works only once.
+    private struct TicketClaim: Codable {
+        /// The answer is empty, or has the ticket's user.
+        static let question = ReplicaQuestion<TicketClaim, [UserIdentity]>("ticket")
+
+        let ticket: String
+        let browser: String
+    }
+
     func registerLogin(in registry: inout Registry) {
+        registry.replicas.answer(TicketClaim.question) { claim, _ in [redeemHere(claim)].compactMap(\.self) }
         registry.route(
             "login", .get, "/login", role: nil, handler: startLogin,
             .init(
@@ -147,13 +157,22 @@ extension AccessCapability {
         }
     }
 
+    private func redeemHere(_ claim: TicketClaim) -> UserIdentity? {
+        logins.redeemTicket(claim.ticket, browser: claim.browser, nowSeconds: wallSeconds())
+    }
+
+    private func redeem(_ claim: TicketClaim) async -> UserIdentity? {
+        if let identity = redeemHere(claim) { return identity }
+        return await api.askReplicas(TicketClaim.question, claim).answers.flatMap(\.answer).first
+    }
+
     /// `POST /login/token`: exchanges the ticket of a login for the page's token. The ticket must match the browser's cookie.
     func makePageToken(_ call: HTTPCall) async throws(APIError) {
         try api.requireUserPage()
         let browser = cookie(call.exchange, for: .userPage)
         let body = try? WireJSON.parse(try await call.body(limit: Self.maxFormBytes))
         guard let browser, let ticket = body?["ticket"]?.text,
-            let identity = logins.redeemTicket(ticket, browser: browser, nowSeconds: wallSeconds())
+            let identity = await redeem(TicketClaim(ticket: ticket, browser: browser))
         else {
             throw APIError(
                 400, code: "invalid_ticket", "this login was not started in this browser, or has expired: log in again")
@@ -175,7 +194,7 @@ extension AccessCapability {
         } catch { throw APIError(error) }
         let form = Self.form(Array(exchange.headBytes[range]))
         guard let browser = cookie(exchange, for: .keyForm), let ticket = form["ticket"],
-            let identity = logins.redeemTicket(ticket, browser: browser, nowSeconds: wallSeconds())
+            let identity = await redeem(TicketClaim(ticket: ticket, browser: browser))
         else {
             return await show(call, 400, LoginPage.failed("This form was already used, or has expired."))
         }
@@ -195,6 +214,7 @@ extension AccessCapability {
                 .operator, actor: identity.auditName, subject: "key \(created.key.id)",
                 detail: "made at the login page, until \(expires)")
             log.info("key \(created.key.id) created by \(identity.username) at the login page")
+            await api.shareChanges()
             await show(
                 call, 200, LoginPage.created(key: created.text, apiURL: api.url, expires: expires))
         } catch { await show(call, error.status, LoginPage.failed(error.message)) }

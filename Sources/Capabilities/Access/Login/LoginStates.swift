@@ -6,7 +6,7 @@ import Trust
 /// Pending logins. Each is bound to one browser by a cookie, is single-use and expires after ten minutes.
 ///
 /// Nothing is stored until the browser returns, since anyone can start any number of logins. The state holds its expiry and a MAC under a
-/// per-process key; the cookie and the PKCE verifier are derived from it.
+/// key of the process, or of the site's replicas; the cookie and the PKCE verifier are derived from it.
 final class LoginStates: Sendable {
     /// The values that start a login.
     struct PendingLogin: Sendable {
@@ -44,9 +44,11 @@ final class LoginStates: Sendable {
     /// identity provider.
     static let maxUsedStates = 4096
 
-    private let key = Random.bytes(32)
+    private let key: [UInt8]
     private let tickets = Locked(BoundedMap<Ticket>(capacity: maxTickets))
     private let used = Locked(BoundedMap<Void>(capacity: maxUsedStates))
+
+    init(key: [UInt8] = Random.bytes(32)) { self.key = key }
 
     /// - Parameter issuer: the provider's name; the state is valid for no other.
     func begin(issuer: String = globus, for destination: Destination = .keyForm, nowSeconds: UInt64) -> PendingLogin {

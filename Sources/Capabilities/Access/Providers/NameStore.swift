@@ -4,6 +4,7 @@ import Gossip
 import OperatingSystem
 import Selection
 import Storage
+import Trust
 
 /// Keeps `UserNames` in `names.db`.
 struct NameStore: Sendable {
@@ -12,8 +13,12 @@ struct NameStore: Sendable {
 
     let names: UserNames
     fileprivate let file: NameDatabase
+    /// Nil unless the node is a replica.
+    fileprivate let records: RecordLog?
 
-    init(path: String, thread: StorageThread, nowSeconds: UInt64, log: Logger) throws(StorageError) {
+    init(path: String, thread: StorageThread, nowSeconds: UInt64, records: RecordLog? = nil, log: Logger)
+        throws(StorageError)
+    {
         let database = try DatabaseFile.open(path, migrations: NameDatabase.migrations, nowSeconds: nowSeconds)
         if let damaged = database.damagedFile {
             log.error("the users' names are lost, and go to whoever uses them next: damaged=\(damaged)")
@@ -23,9 +28,13 @@ struct NameStore: Sendable {
         let entries = try NameDatabase.load(database)
         let file = NameDatabase(database: database, thread: thread)
         self.file = file
+        self.records = records
         names = UserNames(entries) { entry in
             Task {
-                do throws(StorageError) { try await file.save(entry) } catch {
+                do throws(StorageError) {
+                    try await file.save(entry)
+                    try await records?.publish([entry.record])
+                } catch {
                     log.warnThrottled("names", "a user's name cannot be saved: reason=\(error.message)")
                 }
             }
@@ -43,6 +52,49 @@ extension NameStore {
     }
 }
 
+extension NameStore: ReplicatedStore {
+    var recordKind: String { UserNames.Entry.recordKind }
+
+    func versions() -> [String: Int64] { Dictionary(names.entries.map { ($0.recordID, $0.version) }, uniquingKeysWith: max) }
+
+    func records(ids: [String]) -> [ReplicatedRecord] {
+        let wanted = Set(ids)
+        return names.entries.filter { wanted.contains($0.recordID) }.map(\.record)
+    }
+
+    func apply(_ records: [ReplicatedRecord]) async throws(StorageError) {
+        let entries = records.compactMap { $0.decoded(as: UserNames.Entry.self) }.filter(\.hasValidDay)
+        for entry in entries { names.merge(entry) }
+        let removed = Set(records.filter(\.isRemoval).map(\.id))
+        let forgotten = removed.isEmpty ? [] : names.forget { removed.contains($0.recordID) }
+        for entry in entries { try await file.save(entry) }
+        if !forgotten.isEmpty { try await file.delete(forgotten) }
+    }
+}
+
+/// A purged person may come back. So a removal is not final: it wins over the uses up to its day.
+extension UserNames.Entry {
+    fileprivate static let recordKind = "name"
+
+    /// It does not show the name, because it stays after a purge.
+    fileprivate var recordID: String { SHA256Digest.of("\(person) \(isExclusive) \(name.lowercased())").hex }
+    fileprivate var version: Int64 { 2 * Int64(day) }
+    fileprivate var hasValidDay: Bool { (0...Int(Int32.max)).contains(day) }
+
+    fileprivate var record: ReplicatedRecord {
+        ReplicatedRecord(kind: Self.recordKind, id: recordID, version: version, encoding: self, expiresAt: expiresAt)
+    }
+
+    fileprivate func removal(nowSeconds: UInt64) -> ReplicatedRecord {
+        var last = self
+        last.day = max(day, Int(nowSeconds / 86_400))
+        return ReplicatedRecord(
+            kind: Self.recordKind, id: recordID, version: last.version + 1, value: nil, expiresAt: last.expiresAt)
+    }
+
+    private var expiresAt: UInt64 { UInt64(day + NameStore.keptDays + 1) * 86_400 }
+}
+
 /// The names as a store of personal data.
 struct NameHistory: PersonalStore {
     let store: NameStore
@@ -57,6 +109,8 @@ struct NameHistory: PersonalStore {
             let isEndUser = EndUser.owner(in: entry.subject) != entry.subject
             return !(isEndUser && blocked.contains(entry.name.lowercased()))
         }
+        try await store.records?.publish(entries.map { $0.removal(nowSeconds: wallSeconds()) })
+        try await store.records?.scrubDeletedData()
         try await store.file.delete(entries)
         return store.names.forget { found in entries.contains { $0.person == found.person && $0.name == found.name } }.count
     }

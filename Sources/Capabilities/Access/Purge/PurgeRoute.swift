@@ -8,19 +8,30 @@ import Selection
 import Storage
 import Transport
 
-/// Deletes a user's data from this node, except for the audit log and the operator's blocks.
+/// Deletes a user's data from this node and its replicas, except for the audit log and the operator's blocks.
 extension AccessCapability {
     func registerPurge(in registry: inout Registry) {
         registry.route(
             "purge", .post, "/mesh/purge", role: .operate, handler: purge,
             .init(
-                .operators, "Delete a user's data from this node",
+                .operators, "Delete a user's data from this node and its replicas",
                 body: .init(schema: ["user": .text], example: #"{"user":"alice@example.org"}"#), response: .anything))
+        registry.replicas.answer(PurgeOrder.question) { order, _ in await purgeHere(order, sparing: nil) }
     }
 
     private struct PurgeRequest: Decodable { var user: String }
 
-    private struct PurgeOutcome {
+    private struct PurgeOrder: Codable {
+        /// A purge waits for the user's requests to end.
+        static let question = ReplicaQuestion<PurgeOrder, PurgeOutcome>("purge", timeoutSeconds: 60)
+
+        /// As the operator has named the user, and as the stores are to.
+        let user: String
+        let names: [String]
+        let actor: String
+    }
+
+    private struct PurgeOutcome: Codable {
         /// The number of items, by the name of their store.
         var removed: [String: Int] = [:]
         var failed: [String] = []
@@ -35,29 +46,52 @@ extension AccessCapability {
         else {
             throw .invalidParameter("user", "user must be the name of the user to purge, 1 to \(Block.subjectBytes) bytes")
         }
-        var outcome = PurgeOutcome()
-        for user in try unambiguous(user) { await purge(user, by: call, &outcome) }
-        let removed = api.registry.current.personalData.compactMap { store in
-            outcome.removed[store.storeName].map { (storeName: store.storeName, count: $0) }
+        let order = PurgeOrder(user: user, names: try unambiguous(user), actor: call.actor)
+        var outcome = await purgeHere(order, sparing: ObjectIdentifier(call.exchange))
+        // What the replicas share is gone at all of them first, so that it is counted once.
+        let unshared = await api.shareChanges()
+        let others = await api.askReplicas(PurgeOrder.question, order)
+        for (node, other) in others.answers {
+            outcome.removed.merge(other.removed, uniquingKeysWith: &+)
+            outcome.failed += other.failed.map { "\($0) at \(node)" }
         }
-        let counts = removed.map { "\($0.count) \($0.storeName)" }.joined(separator: ", ")
-        let failed = outcome.failed.joined(separator: ", ")
-        // The audit log records who purged whom; the node's own log does not name the user again.
-        audit.record(
-            .operator, actor: call.actor, subject: "user \(user)",
-            detail: "purge: \(counts)" + (failed.isEmpty ? "" : "; failed: \(failed)"))
-        guard failed.isEmpty else {
+        let removed = removedCounts(of: outcome)
+        guard outcome.failed.isEmpty else {
             throw APIError(
                 503, type: "server_error", code: "purge_incomplete",
-                "could not be removed: \(failed); removed: \(counts). Try again: the node's log says why",
-                retryAfterSeconds: 5)
+                "could not be removed: \(outcome.failed.joined(separator: ", ")); removed: \(Self.text(of: removed)). "
+                    + "Try again: the node's log says why", retryAfterSeconds: 5)
         }
-        log.info("a user was purged by \(call.actor): \(counts)")
         await call.json(
             JSONWriter.object { root in
                 root.field("user", user)
                 root.object("removed") { for entry in removed { $0.field(entry.storeName, entry.count) } }
+                root.field(replicasAway: (unshared + others.away).uniqued)
             })
+    }
+
+    /// - Parameter spared: the exchange that asks for this, which may be the user's own.
+    private func purgeHere(_ order: PurgeOrder, sparing spared: ObjectIdentifier?) async -> PurgeOutcome {
+        var outcome = PurgeOutcome()
+        for name in order.names { await purge(name, sparing: spared, &outcome) }
+        let counts = Self.text(of: removedCounts(of: outcome))
+        let failed = outcome.failed.joined(separator: ", ")
+        // The audit log records who purged whom; the node's own log does not name the user again.
+        audit.record(
+            .operator, actor: order.actor, subject: "user \(order.user)",
+            detail: "purge: \(counts)" + (failed.isEmpty ? "" : "; failed: \(failed)"))
+        if failed.isEmpty { log.info("a user was purged by \(order.actor): \(counts)") }
+        return outcome
+    }
+
+    /// In the order of the stores.
+    private func removedCounts(of outcome: PurgeOutcome) -> [(storeName: String, count: Int)] {
+        let names = (api.registry.current.personalData.map(\.storeName) + outcome.removed.keys.sorted()).uniqued
+        return names.compactMap { name in outcome.removed[name].map { (name, $0) } }
+    }
+
+    private static func text(of removed: [(storeName: String, count: Int)]) -> String {
+        removed.map { "\($0.count) \($0.storeName)" }.joined(separator: ", ")
     }
 
     /// Stores ignore the letter case of a name, but two tokens may differ only in that. Their subjects tell them apart.
@@ -81,10 +115,10 @@ extension AccessCapability {
     }
 
     /// A request stores its response and its records when it ends. So the user's requests end first, and none begins until all is deleted.
-    private func purge(_ user: String, by call: HTTPCall, _ outcome: inout PurgeOutcome) async {
+    private func purge(_ user: String, sparing spared: ObjectIdentifier?, _ outcome: inout PurgeOutcome) async {
         let stores = api.registry.current.personalData
         let sources = stores.filter(\.isSourceOfRequests)
-        let suspension = UserSuspension(of: user, knownAs: access.names.entries(of: user), node, sparing: call.exchange)
+        let suspension = UserSuspension(of: user, knownAs: access.names.entries(of: user), node, sparing: spared)
         defer { suspension.lift() }
         for store in sources {
             // The second pass reports a failure.

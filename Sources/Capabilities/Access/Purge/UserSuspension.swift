@@ -17,20 +17,20 @@ struct UserSuspension: Sendable {
     private let block: Block
     /// The user's names in lower case. That is all that is known of a request that the router does not have.
     private let names: Set<String>
-    private let spared: ObjectIdentifier
+    private let spared: ObjectIdentifier?
     /// In monotonic nanoseconds.
     private let startedAt: UInt64
 
     /// - Parameters:
     ///   - user: a name or a subject.
-    ///   - spared: the request that asks for this, which may be the user's own.
-    init(of user: String, knownAs entries: [UserNames.Entry], _ node: NodeContext, sparing spared: HTTPExchange) {
+    ///   - spared: the exchange that asks for this, which may be the user's own.
+    init(of user: String, knownAs entries: [UserNames.Entry], _ node: NodeContext, sparing spared: ObjectIdentifier?) {
         let identity = UserIdentity(subject: user, username: user)
         let known = [identity.isStatic ? identity.staticName : user] + entries.flatMap { [$0.name, $0.person] }
         names = Set(known.map { $0.lowercased() })
         block = Block(id: "of a purge", kind: .user, subject: user, reason: "", by: "", at: 0)
         self.node = node
-        self.spared = ObjectIdentifier(spared)
+        self.spared = spared
         let meshState = node.meshState
         meshState.blocks.addTemporary(block)
         startedAt = mesh_monotonic_ns()

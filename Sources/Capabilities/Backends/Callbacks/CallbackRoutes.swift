@@ -2,6 +2,7 @@ import API
 import BackendsSettings
 import Base
 import Globus
+import Gossip
 import OperatingSystem
 import Synchronization
 import Transport
@@ -19,10 +20,19 @@ struct CallbackRoutes: Sendable {
     let timeout: UInt64
     /// The secret that FIRST's functions authenticate with; nil if this node uses none of them.
     let internalSecret: [UInt8]?
+    /// Behind a site's one name, a callback may reach another replica than the one that waits for it.
+    var replicas: Replicas?
+
+    private static let awaitsTask = ReplicaQuestion<String, Bool>("awaitsTask")
+    private static let passedAnswer = "functionAnswer"
 
     func register(in registry: inout Registry) {
         registerFIRSTCallbacks(in: &registry)
         registry.metrics.append(addMetrics)
+        registry.replicas.answer(Self.awaitsTask) { name, _ in callbacks.find(name) != nil }
+        registry.replicas.passedRequests[Self.passedAnswer] = { exchange in
+            await receiveFunctionResponse(exchange, ofTask: exchange.text(named: "meshnode-task") ?? "")
+        }
         registry.route(
             "functionAnswer", .post, "/resource_server/api/meshnode/answer/{task}", role: nil,
             handler: receiveFunctionResponse,
@@ -44,6 +54,25 @@ struct CallbackRoutes: Sendable {
     func receiveFunctionResponse(_ call: HTTPCall) async {
         let exchange = call.exchange
         let name = String(exchange.path.dropFirst(GlobusBackend.responsePath.utf8.count))
+        guard let replicas, let replica = await replica(awaiting: name) else {
+            return await receiveFunctionResponse(exchange, ofTask: name)
+        }
+        let fields: [(StaticString, String)] = [
+            ("Meshnode-Task", name), ("Authorization", exchange.text(.authorization) ?? ""),
+        ]
+        await replicas.pass(exchange, as: Self.passedAnswer, fields: fields, to: replica, timeout: firstChunkTimeout)
+    }
+
+    /// Nil if the task is this node's, or no replica's.
+    func replica(awaiting name: String) async -> NodeID? {
+        guard callbacks.find(name) == nil else { return nil }
+        return await replicas?.askAll(Self.awaitsTask, name).answers.first(where: \.answer)?.node
+    }
+
+    /// The function connects before it asks its server, which may take as long as the task may run.
+    private var firstChunkTimeout: UInt64 { timeout + nanoseconds(GlobusComputeBackend.deadlineSecondsRange.upperBound) }
+
+    private func receiveFunctionResponse(_ exchange: HTTPExchange, ofTask name: String) async {
         guard let callback = await authenticate(exchange, name) else { return }
         guard callback.claim() else {
             return await exchange.refuse(409, "callback_taken", "this task's response was already delivered")
@@ -89,8 +118,7 @@ struct CallbackRoutes: Sendable {
     private func read(_ exchange: HTTPExchange, into callback: Callback) async throws(HTTPSyntaxError) {
         var frames = ResponseFrameDecoder()
         let channel = callback.response
-        // The function connects before it asks its server, which may take as long as the task may run.
-        var timeout = timeout + nanoseconds(GlobusComputeBackend.deadlineSecondsRange.upperBound)
+        var timeout = firstChunkTimeout
         while let chunk = try await exchange.nextBodyPart(limit: Self.maxResponseBytes, timeout: timeout) {
             timeout = self.timeout
             var position = 0

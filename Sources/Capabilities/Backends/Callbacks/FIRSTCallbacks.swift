@@ -21,9 +21,10 @@ extension CallbackRoutes {
             (.done, "firstDone", "done", "the end of a response"),
         ]
         for (kind, name, path, what) in kinds {
+            registry.replicas.passedRequests[name] = { await receiveFIRSTCallback($0, kind, passingOnAs: nil) }
             registry.route(
                 name, .post, "/resource_server/api/streaming/\(path)/", role: nil,
-                handler: { await receiveFIRSTCallback($0, kind) },
+                handler: { await receiveFIRSTCallback($0.exchange, kind, passingOnAs: name) },
                 .init(
                     .callbacks, "Receive \(what) from FIRST's functions", body: .init(schema: [:]),
                     response: ["status": .text]))
@@ -31,8 +32,10 @@ extension CallbackRoutes {
     }
 
     /// `POST /resource_server/api/streaming/{data,error,done}/`.
-    func receiveFIRSTCallback(_ call: HTTPCall, _ kind: FIRSTCallback) async {
-        let exchange = call.exchange
+    ///
+    /// - Parameter passedName: nil if another replica has passed the request on already.
+    private func receiveFIRSTCallback(_ exchange: HTTPExchange, _ kind: FIRSTCallback, passingOnAs passedName: String?) async
+    {
         guard let secret = internalSecret else {
             return await exchange.refuse(404, "unknown_route", "this node runs no FIRST functions")
         }
@@ -40,15 +43,22 @@ extension CallbackRoutes {
             counters.refused.add(1, ordering: .relaxed)
             return await exchange.refuse(401, "unauthorized", "the internal secret is missing or wrong")
         }
+        let bytes: [UInt8]
         let body: WireValue
         do throws(HTTPSyntaxError) {
             let range = try await exchange.readBody(limit: kind.maxBodyBytes)
+            bytes = Array(exchange.headBytes[range])
             do throws(WireError) {
-                body = try WireJSON.parse(Array(exchange.headBytes[range]))
+                body = try WireJSON.parse(bytes)
             } catch { throw HTTPSyntaxError(status: 400, reason: "the body is not valid JSON: \(error.message)") }
         } catch { return await exchange.refuse(error.status, "bad_request", error.reason) }
         guard let name = body["task_id"]?.text else {
             return await exchange.refuse(400, "bad_request", "task_id is missing")
+        }
+        if let passedName, let replicas, let replica = await replica(awaiting: name) {
+            let names: [StaticString] = ["x-internal-secret", "x-stream-task-token"]
+            let fields = names.compactMap { name in exchange.text(named: name).map { (name, $0) } }
+            return await replicas.pass(exchange, body: bytes, as: passedName, fields: fields, to: replica, timeout: timeout)
         }
         guard let callback = callbacks.find(name) else {
             counters.unknown.add(1, ordering: .relaxed)

@@ -26,7 +26,11 @@ package struct OutdatedFunctions {
         }
         if configuration.submittedJobs.contains(where: \.backend.usesOurFunction) {
             let shared = configuration.sharedJobs.filter(\.backend.usesOurFunction)
-            check(.jobs(source: jobsSource()), in: site.store, needs: shared.map { ("@\($0.name)", .sharedJobs) })
+            var needs: [(model: String, feature: FunctionFeature)] = shared.map { ("@\($0.name)", .sharedJobs) }
+            if configuration.siteSecretFile != nil {
+                needs += configuration.submittedJobs.filter(\.backend.usesOurFunction).map { ($0.name, .replicas) }
+            }
+            check(.jobs(source: jobsSource()), in: site.store, needs: needs)
         }
     }
 

@@ -9,6 +9,7 @@ package enum FunctionFeature: String, Sendable {
     case shorterJobs = "shortened walltimes"
     case avoidedHosts = "avoiding faulty hosts"
     case recipeChecks = "comparing recipes with the models"
+    case replicas = "jobs that attach to all replicas"
 }
 
 /// A set of features of one of MeshNode's functions. An endpoint may allow only an earlier release's function, so a node must work with every
@@ -77,5 +78,6 @@ extension FunctionRevision {
                 "6b09504a147c6b46ad9374a206ec609d39375ffd405721064ed6dbba8898aa17"
             )),
         Self(adds: [.recipeChecks]),
+        Self(adds: [.replicas]),
     ]
 }

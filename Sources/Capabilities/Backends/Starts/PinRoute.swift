@@ -1,10 +1,12 @@
 import API
 import APITypes
 import Base
+import Gossip
 import LocalModels
 import NodeCore
 import OperatingSystem
 import Routing
+import Selection
 import Storage
 import Transport
 
@@ -13,11 +15,11 @@ extension BackendsCapability {
         registry.route(
             "pin", .post, "/mesh/pin", role: .operate, handler: pinModel,
             .init(
-                .operators, "Pin a model of this node so that it keeps running, or unpin it",
+                .operators, "Pin a model of this node or its replicas so that it keeps running, or unpin it",
                 text: "A pin survives restarts.",
                 body: .init(
                     schema: ["model": .text, "pinned": .boolean], example: #"{"model":"llama-8b","pinned":true}"#),
-                response: ["model": .text, "pinned": .boolean]))
+                response: ["model": .text, "pinned": .boolean, "replicasAway": .replicasAway]))
     }
 
     private struct PinRequest: Decodable {
@@ -33,7 +35,31 @@ extension BackendsCapability {
         guard let request = JSONCoding.decode(PinRequest.self, body) else {
             throw APIError(400, code: "invalid_json", #"send {"model":"NAME","pinned":true} or false"#)
         }
+        let id = try pinHere(request)
+        let (actor, action) = (call.actor, request.pinned ? "pin" : "unpin")
+        audit.record(.operator, actor: actor, subject: "model \(id)", detail: action)
+        log.warning("\(action) of \(id) by \(actor)")
+        do throws(StorageError) {
+            try await api.replicas?.records.overwrite(kind: ReplicatedPins.kind, id: id, value: "\(request.pinned)")
+        } catch { throw .unsaved("the \(action) holds at this replica only", error) }
+        let away = await api.shareChanges()
+        await call.json(
+            JSONWriter.object {
+                $0.field("model", id)
+                $0.field("pinned", request.pinned)
+                $0.field(replicasAway: away)
+            })
+    }
+
+    /// - Returns: the ID of the model, which only another replica may have.
+    private func pinHere(_ request: PinRequest) throws(APIError) -> String {
         guard let model = ownModel(request.model) else {
+            let replicas = api.replicas?.members.withLock { $0.present } ?? []
+            if let routes = meshState.view.routes[request.model],
+                routes.candidates.contains(where: { replicas.contains($0.node) && $0.variant.start != nil })
+            {
+                return routes.id
+            }
             throw APIError(
                 404, code: "model_not_found", parameter: "model",
                 "this node has no model \(request.model.prefix(200)) of its own: a model is pinned at the node that runs it")
@@ -43,18 +69,30 @@ extension BackendsCapability {
                 409, code: "not_startable", parameter: "model",
                 "nothing here could start \(model.id): its configuration has no start.command")
         }
-        let (actor, action) = (call.actor, request.pinned ? "pin" : "unpin")
-        audit.record(.operator, actor: actor, subject: "model \(model.id)", detail: action)
-        log.warning("\(action) of \(model.id) by \(actor)")
-        await call.json(
-            JSONWriter.object {
-                $0.field("model", model.id)
-                $0.field("pinned", request.pinned)
-            })
+        return model.id
     }
 
     func ownModel(_ name: String) -> LocalModel? {
         for case .local(let model) in meshState.view.routes[name]?.targets ?? [] { return model }
         return nil
+    }
+}
+
+/// The latest pin of each model at any of the site's replicas. A node that starts applies them all again.
+struct ReplicatedPins: ReplicatedStore {
+    static let kind = "pin"
+
+    let models: Snapshot<[String: LocalModel]>
+
+    var recordKind: String { Self.kind }
+
+    func versions() -> [String: Int64] { [:] }
+
+    func records(ids: [String]) -> [ReplicatedRecord] { [] }
+
+    func apply(_ records: [ReplicatedRecord]) {
+        for record in records {
+            if let isPinned = record.decoded(as: Bool.self) { _ = models.current[record.id]?.pin(isPinned) }
+        }
     }
 }

@@ -48,13 +48,8 @@ extension BatchesCapability {
     func files(_ call: HTTPCall) async throws(APIError) {
         let manager = try requireManager()
         if call.exchange.request.head.method == .post { return try await upload(call, manager) }
-        let requester = api.requester(call)
-        let purpose = call.exchange.query("purpose")
         let page = try ListPage(call, defaultLimit: 10_000, maxLimit: 10_000)
-        let ownedFiles = await manager.files.list(now: wallSeconds()) {
-            requester.owns($0.owner) && (purpose == nil || purpose == $0.purpose)
-        }
-        await call.json(try page.json(ownedFiles, id: \.id, createdAt: \.createdAt) { $0.write(to: &$1) })
+        await call.json(try page.json(await list(.files(purpose: call.exchange.query("purpose")), for: call)))
     }
 
     /// `/v1/files/{id}` and `/v1/files/{id}/content`.

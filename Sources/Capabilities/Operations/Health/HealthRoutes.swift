@@ -97,8 +97,14 @@ extension OperationsCapability {
             healthExchange.findings(
                 topology: topology(now: now), catalog: catalog(now: now), health: text([]),
                 history: historyOfMembers)
-            + KeyFindings(keys: api.keys, meshState: meshState).all(nowSeconds: wallSeconds())
+            + KeyFindings(keys: api.keys, meshState: meshState).all(nowSeconds: wallSeconds()) + ownProblems
         return (text(findings), findings)
+    }
+
+    private var ownProblems: [Finding] {
+        api.registry.current.problems.flatMap { $0() }.map {
+            Finding.warn($0.name, $0.what, $0.advice).about(site: meshState.me.site, node: $0.node)
+        }
     }
 
     /// A node that was lost is not missed once it is revoked.

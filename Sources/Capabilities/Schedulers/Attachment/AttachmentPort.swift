@@ -9,6 +9,7 @@ import Transport
 struct AttachmentPort: HTTPHandler {
     let models: @Sendable () -> [JobModel]
     let issuer: @Sendable () -> String
+    let replication: JobReplication?
     let audit: AuditLog
     let log: Logger
 
@@ -20,9 +21,11 @@ struct AttachmentPort: HTTPHandler {
         guard var (model, name) = found, let key = exchange.text(named: "meshnode-job-key"), key.utf8.count >= 32 else {
             return await refuse(exchange, .unknown, job: nil)
         }
-        if let refusal = model.admit(name, keyDigest: Attachment.digest(key)) {
-            return await refuse(exchange, refusal, job: name)
-        }
+        let (refusal, isNewKey) = model.admit(name, keyDigest: Attachment.digest(key))
+        if let refusal { return await refuse(exchange, refusal, job: name) }
+        // Once the job counts as attached, its token alone must attach at no replica.
+        if isNewKey, let replication { await Task.detached { await replication.exchange() }.value }
+        let replicas = model.state.withLock { $0.replicas.contactsJSON }
         if let server = exchange.text(named: "meshnode-server") {
             guard let tenant = models().first(where: { $0.admitServer(server, from: name) }) else {
                 return await refuse(exchange, .released, job: server)
@@ -31,7 +34,7 @@ struct AttachmentPort: HTTPHandler {
             name = server
         }
         switch (exchange.request.head.method, exchange.path) {
-        case (.post, "/meshnode/v1/attach/report"): await takeReport(exchange, of: name, model)
+        case (.post, "/meshnode/v1/attach/report"): await takeReport(exchange, of: name, model, replicas: replicas)
         case (.post, "/meshnode/v1/attach/connection"):
             guard let connections = model.connections(of: name) else {
                 return await fail(exchange, 503, "not_attached", "report the server first")
@@ -41,7 +44,7 @@ struct AttachmentPort: HTTPHandler {
         }
     }
 
-    private func takeReport(_ exchange: HTTPExchange, of name: String, _ model: JobModel) async {
+    private func takeReport(_ exchange: HTTPExchange, of name: String, _ model: JobModel, replicas: String) async {
         guard let range = try? await exchange.readBody(limit: AttachmentReport.maxBytes),
             let report = JSONCoding.decode(AttachmentReport.self, exchange.headBytes[range]), report.isValid
         else { return await fail(exchange, 400, "bad_body", "invalid report") }
@@ -50,6 +53,8 @@ struct AttachmentPort: HTTPHandler {
         let body = JSONWriter.object {
             $0.field("stop", stop)
             $0.field("issuer", issuer())
+            $0.key("replicas")
+            $0.value(json: replicas)
             guard let orders, let json = JSONCoding.encode(orders) else { return }
             $0.key("servers")
             $0.value(json: String(decoding: json, as: UTF8.self))

@@ -16,14 +16,12 @@ extension JobModel {
 
     // MARK: Tokens
 
-    /// Makes the token of a job, or of a server that an operator attaches by hand.
-    func issueToken(for name: String, manual: Attachment.Manual? = nil) -> String {
+    func issueToken(for name: String) -> String {
         let token = Random.token()
         state.withLock {
-            $0.attachments[name] = Attachment(tokenDigest: Attachment.digest(token), manual: manual)
+            $0.attachments[name] = Attachment(tokenDigest: Attachment.digest(token))
             $0.hasChanged = true
         }
-        if manual != nil { wake() }
         return token
     }
 
@@ -38,17 +36,23 @@ extension JobModel {
     }
 
     /// Decides whether the holder of a job's token and of a key is that job. The first key that comes while the scheduler reports the job running
-    /// is the only one for that run.
-    func admit(_ name: String, keyDigest: String) -> Refusal? {
+    /// is the only one for that run. Among replicas, only the owner of the job decides which key that is.
+    ///
+    /// - Returns: also whether the key has just been bound to the run.
+    func admit(_ name: String, keyDigest: String) -> (refusal: Refusal?, isNewKey: Bool) {
         let now = JobClock.now
         let (refusal, hasNews): (Refusal?, Bool) = state.withLock { state in
             guard var attachment = state.attachments[name] else { return (.unknown, false) }
+            state.replicas.heardAt[name] = now
             let job = state.job(name)
             let run = job?.run
             let isCurrent = attachment.manual != nil || run != nil && attachment.run == run?.mark
             if attachment.keyDigest == keyDigest, isCurrent || state.isFinishingRequests(name) { return (nil, false) }
+            guard attachment.manual != nil || job?.release == nil else { return (.released, false) }
+            if state.replicas.isFollower {
+                return (isCurrent && attachment.keyDigest != nil ? .otherKey : .undecided, false)
+            }
             if attachment.manual == nil {
-                guard job?.release == nil else { return (.released, false) }
                 let key = NewKey(job: name, digest: keyDigest)
                 if run == nil, now < state.newKeys[key] ?? 0 { return (.notRunning, false) }
                 guard Self.hasListing(for: key, &state, now: now) else { return (.undecided, true) }
@@ -67,7 +71,7 @@ extension JobModel {
             return (nil, true)
         }
         if hasNews { wake() }
-        return refusal
+        return (refusal, isNewKey: refusal == nil && hasNews)
     }
 
     /// Whether a listing has begun since a key came. An older one may still show the run before the key's.
@@ -125,7 +129,7 @@ extension JobModel {
     }
 
     private static func reasonToStop(_ name: String, _ state: inout State) -> String? {
-        guard !state.isBusy(name) else { return nil }
+        guard !state.replicas.isFollower, !state.isBusy(name) else { return nil }
         if state.attachments[name]?.manual?.isReleased == true {
             state.attachments[name] = nil
             state.hasChanged = true

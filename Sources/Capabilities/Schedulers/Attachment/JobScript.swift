@@ -14,26 +14,45 @@ struct NodeContact: Sendable {
     /// The certificate that issued the node's, as PEM. A job trusts nothing else, so no other site's issuer can pass as this node.
     var issuer: String
 
+    /// The way to this node for the jobs of one backend.
+    func route(for backend: JobBackend) -> JobRoute {
+        let (address, proxy) = (backend.nodeAddress ?? address, backend.proxy.flatMap { WebAddress($0) })
+        return JobRoute(host: address.host, port: address.port, proxyHost: proxy?.host, proxyPort: proxy?.port ?? 0)
+    }
+
     /// The job's settings for attaching to this node, as JSON on one line.
     func json(token: String, _ backend: JobBackend) -> String {
-        let (address, proxy) = (backend.nodeAddress ?? address, backend.proxy.flatMap { WebAddress($0) })
-        return JSONWriter.object {
-            $0.field("host", address.host)
-            $0.field("port", address.port)
-            $0.field("proxy_host", proxy?.host)
-            $0.field("proxy_port", proxy?.port ?? 0)
-            $0.field("node", uri)
-            $0.field("issuer", issuer)
+        JSONWriter.object {
+            route(for: backend).write(node: uri, issuer: issuer, to: &$0)
             $0.field("token", token)
             $0.field("orphan_seconds", backend.orphanSeconds)
         }
     }
 }
 
+/// Where a job dials to reach one node.
+struct JobRoute: Codable, Sendable {
+    let host: String
+    let port: Int
+    let proxyHost: String?
+    let proxyPort: Int
+
+    /// Writes the fields of `Contact` in `attach.py`.
+    func write(node uri: String, issuer: String, to object: inout JSONWriter) {
+        object.field("host", host)
+        object.field("port", port)
+        object.field("proxy_host", proxyHost)
+        object.field("proxy_port", proxyPort)
+        object.field("node", uri)
+        object.field("issuer", issuer)
+    }
+}
+
 extension Submission {
     var script: String {
         JobScript.text(
-            name: name, setup: recipe.setup, contact: contact, command: recipe.commandJSON, gpuSettings: recipe.gpuJSON)
+            name: name, setup: recipe.setup, contact: contact, command: recipe.commandJSON, gpuSettings: recipe.gpuJSON,
+            replicas: replicas)
     }
 }
 
@@ -84,7 +103,10 @@ enum JobScript {
     ///   - contact: JSON on one line.
     ///   - command: the same.
     ///   - gpuSettings: the same.
-    static func text(name: String, setup: String?, contact: String, command: String, gpuSettings: String) -> String {
+    ///   - replicas: the same.
+    static func text(name: String, setup: String?, contact: String, command: String, gpuSettings: String, replicas: String)
+        -> String
+    {
         // The settings are in no argument and no variable, where other users or `set -x` would show the token.
         """
         #!/bin/bash -l
@@ -105,6 +127,7 @@ enum JobScript {
         \(contact)
         \(command)
         \(gpuSettings)
+        \(replicas)
         END_OF_SETTINGS
         \(sharingModules)END_OF_SHARING
         \(String(cString: job_attach_program))END_OF_PROGRAM

@@ -1,9 +1,10 @@
 """Runs an inference server in a job and attaches it to a MeshNode node. Needs Python 3.9 and its standard library.
 
-It reads three lines of JSON from descriptor 3: its settings, the server's command, and a shared job's GPU settings.
-All connections go out to the node: one for reports, and spare ones on which the node later sends HTTP requests. Their
-bytes are passed to the server unread. Without a token, it only tries whether it would work. A shared job has a command
-for each model, and is run by share.py, which it reads from descriptor 4 after the modules that it imports.
+It reads four lines of JSON from descriptor 3: its settings, the server's command, a shared job's GPU settings, and the
+node's replicas, to which it attaches too. All connections go out to the nodes: to each one for reports, and spare ones
+on which the node later sends HTTP requests. Their bytes are passed to the server unread. Without a token, it only tries
+whether it would work. A shared job has a command for each model, and is run by share.py, which it reads from
+descriptor 4 after the modules that it imports.
 
 Its arguments are the log's path, `finished` or `aborted` for the site's setup, and that one's exit code. Further
 arguments replace the configured server: a command, or `--port N` for a server that already runs on loopback.
@@ -38,6 +39,11 @@ PROTOCOL = "meshnode-attach/1"
 REPORT_SECONDS = 2.0
 RETRY_SECONDS = 0.25
 TIMEOUT_SECONDS = 10.0
+#: Reports go to the replicas in turn. All that hang may take this long together, or another would miss its reports.
+REPLICAS_TIMEOUT_SECONDS = 5.0
+#: While another replica answers, one that hangs or refuses is left alone for this long.
+REST_SECONDS = 5.0
+MAX_NODES = 16
 #: How long a job that ends waits for the connections that it is opening.
 LAST_DIALS_SECONDS = 2.0
 #: How many spare connections are kept, and how many are opened at once, outside a burst.
@@ -63,7 +69,7 @@ WOULD_BLOCK = (BlockingIOError, ssl.SSLWantReadError, ssl.SSLWantWriteError)
 
 
 @dataclass
-class Settings:
+class Contact:
     host: str
     port: int
     #: The host and port of an HTTP proxy.
@@ -72,8 +78,23 @@ class Settings:
     #: The URI that the node's certificate must name, and the certificate of its issuer.
     node: str
     issuer: str
+
+
+@dataclass
+class Settings(Contact):
     token: str
     orphan_seconds: float
+
+
+@dataclass
+class Answer:
+    """What a node says to a report."""
+
+    #: Why the job is to stop, if it is.
+    stop: str | None
+    #: The servers that a shared job is to run. Only the replica that owns the job orders them.
+    orders: list[dict[str, Any]] | None
+    replicas: list[Contact]
 
 
 @dataclass
@@ -139,20 +160,10 @@ class Log:
 class Node:
     """Opens connections to the node, and proves on them who this job is."""
 
-    def __init__(self, settings: Settings) -> None:
-        self.settings = settings
-        # Whoever reads the job's script later has the token, but not this key.
-        self.fields = {"Authorization": f"Bearer {settings.token}", "Meshnode-Job-Key": secrets.token_urlsafe(32)}
+    def __init__(self, contact: Contact, fields: dict[str, str]) -> None:
+        self.contact, self.fields = contact, fields
         self.reports: http.client.HTTPConnection | None = None
-        #: The servers that a shared job is to run, from the last answer.
-        self.orders: list[dict[str, Any]] | None = None
-        self.trust(settings.issuer)
-
-    def speak_for(self, server: str) -> None:
-        """From now on it stands for one server of a shared job. Call this in that server's own process."""
-        self.fields["Meshnode-Server"] = server
-        if self.reports is not None:
-            self.reports.close()
+        self.trust(contact.issuer)
 
     def trust(self, issuer: str) -> None:
         context = ssl.SSLContext(ssl.PROTOCOL_TLS_CLIENT)
@@ -163,12 +174,11 @@ class Node:
         context.set_alpn_protocols([PROTOCOL])
         self.context, self.issuer = context, issuer
 
-    def connect(self) -> ssl.SSLSocket:
-        settings = self.settings
-        connection = dial(settings, self.context)
-        if ("URI", settings.node) not in (connection.getpeercert() or {}).get("subjectAltName", ()):
+    def connect(self, timeout_seconds: float = TIMEOUT_SECONDS) -> ssl.SSLSocket:
+        connection = dial(self.contact, self.context, timeout_seconds)
+        if ("URI", self.contact.node) not in (connection.getpeercert() or {}).get("subjectAltName", ()):
             connection.close()
-            raise ssl.SSLCertVerificationError(f"the certificate is not that of {settings.node}")
+            raise ssl.SSLCertVerificationError(f"the certificate is not that of {self.contact.node}")
         return connection
 
     def open_spare(self) -> ssl.SSLSocket:
@@ -181,11 +191,11 @@ class Node:
             raise
         return connection
 
-    def report(self, report: dict[str, object]) -> str | None:
-        """Returns why the job is to stop, if it is."""
+    def report(self, report: dict[str, object], timeout_seconds: float) -> Answer:
         if self.reports is None or self.reports.sock is None:
             self.reports = http.client.HTTPConnection("node")
-            self.reports.sock = self.connect()
+            self.reports.sock = self.connect(timeout_seconds)
+        self.reports.sock.settimeout(timeout_seconds)
         try:
             self.reports.request("POST", "/meshnode/v1/attach/report", json.dumps(report).encode(), self.fields)
             response = self.reports.getresponse()
@@ -197,19 +207,22 @@ class Node:
             raise (Refused if response.status in (401, 409) else OSError)(answer["error"]["message"])
         if answer["issuer"] != self.issuer:
             self.trust(answer["issuer"])
-        self.orders = answer.get("servers")
-        stop: str | None = answer["stop"]
-        return stop
+        return Answer(answer["stop"], answer.get("servers"), contacts(answer.get("replicas", [])))
 
 
-def dial(settings: Settings, context: ssl.SSLContext) -> ssl.SSLSocket:
-    address = (settings.proxy_host, settings.proxy_port) if settings.proxy_host else (settings.host, settings.port)
-    with socket.create_connection(address, TIMEOUT_SECONDS) as plain:
+def contacts(objects: list[dict[str, Any]]) -> list[Contact]:
+    return [Contact(fields["host"], fields["port"], fields.get("proxy_host"), fields["proxy_port"], fields["node"],
+                    fields["issuer"]) for fields in objects]
+
+
+def dial(contact: Contact, context: ssl.SSLContext, timeout_seconds: float = TIMEOUT_SECONDS) -> ssl.SSLSocket:
+    address = (contact.proxy_host, contact.proxy_port) if contact.proxy_host else (contact.host, contact.port)
+    with socket.create_connection(address, timeout_seconds) as plain:
         plain.setsockopt(socket.IPPROTO_TCP, socket.TCP_NODELAY, 1)
         plain.setsockopt(socket.SOL_SOCKET, socket.SO_KEEPALIVE, 1)
-        if settings.proxy_host:
-            host = f"[{settings.host}]" if ":" in settings.host else settings.host
-            exchange(plain, f"CONNECT {host}:{settings.port}", {"Host": f"{host}:{settings.port}"}, 200, "proxy")
+        if contact.proxy_host:
+            host = f"[{contact.host}]" if ":" in contact.host else contact.host
+            exchange(plain, f"CONNECT {host}:{contact.port}", {"Host": f"{host}:{contact.port}"}, 200, "proxy")
         return context.wrap_socket(plain)
 
 
@@ -357,6 +370,8 @@ class SpareDialer:
         self.node, self.deliver = node, deliver
         self.lock = threading.Condition(threading.Lock())
         self.stopped = threading.Event()
+        #: Set while the node refuses the job.
+        self.is_paused = False
         self.wanted = SPARE_CONNECTIONS
         self.surge = 0
         self.dials = 0
@@ -364,7 +379,7 @@ class SpareDialer:
 
     def start_dials(self) -> None:
         with self.lock:
-            if self.stopped.is_set():
+            if self.stopped.is_set() or self.is_paused:
                 return
             while self.dials < min(DIALS + self.surge, self.wanted + self.surge - self.spares):
                 try:
@@ -553,19 +568,148 @@ class Relay:
             self.dialer.on_closed_unused()
 
 
-class Job:
-    """Reports to the node until the server ends, the node says so, or the node stays out of reach."""
+class Link:
+    """How the job stands with one node."""
 
-    def __init__(self, node: Node, setup: Setup, log: Log) -> None:
-        self.node, self.setup, self.log = node, setup, log
-        self.settings = node.settings
+    def __init__(self, node: Node, orphan_seconds: float) -> None:
+        self.node, self.orphan_seconds = node, orphan_seconds
         self.relay: Relay | None = None
         #: Since when reports have failed. A job that was suspended has not tried in the meantime.
         self.failing_since: float | None = None
         self.attempted_at = time.monotonic()
+        self.rests_until = 0.0
         self.was_accepted = False
+        #: Why the job would end if this were its only node.
+        self.refusal: Refused | None = None
+        #: None if the latest report has failed.
+        self.answer: Answer | None = None
         self.logged_error: str | None = None
         self.reported_log = b""
+
+    def report(self, report: dict[str, object], log: Log, timeout_seconds: float) -> None:
+        tail, began_at = log.tail, time.monotonic()
+        if tail != self.reported_log:
+            report = {**report, "log": tail.decode(errors="replace")}
+        self.answer = self.refusal = None
+        try:
+            self.answer = self.node.report(report, timeout_seconds)
+        except Refused as refusal:
+            self.refusal = refusal
+        except OSError as error:
+            self.refusal = self.on_failed_report(error, log)
+        else:
+            self.failing_since = self.logged_error = None
+            self.was_accepted = True
+            self.reported_log = tail
+        if self.refusal or time.monotonic() - began_at >= timeout_seconds:
+            self.rests_until = time.monotonic() + REST_SECONDS
+        if self.relay:
+            self.relay.dialer.is_paused = self.refusal is not None
+
+    def on_failed_report(self, error: OSError, log: Log) -> Refused | None:
+        contact, now = self.node.contact, time.monotonic()
+        if isinstance(error, ssl.SSLCertVerificationError) and not self.was_accepted:
+            return Refused(f"{contact.host} is not the node: {error}")
+        was_suspended = now - self.attempted_at > 4 * TIMEOUT_SECONDS
+        self.attempted_at = now
+        if self.failing_since is None or was_suspended:
+            self.failing_since = now
+        if self.relay:
+            self.relay.doubted_at = now
+        quiet_seconds = 2 * REPORT_SECONDS if self.was_accepted else QUIET_START_SECONDS
+        quiet_seconds = min(quiet_seconds, self.orphan_seconds / 2)
+        if str(error) != self.logged_error and now - self.failing_since > quiet_seconds:
+            log.say(f"cannot report to the node at {contact.host}:{contact.port}: {error}")
+            self.reported_log = b""
+            self.logged_error = str(error)
+        if now - self.failing_since > self.orphan_seconds:
+            return Refused(f"the node has not answered for {self.orphan_seconds:g} s")
+        return None
+
+
+class Site:
+    """The node that has submitted the job, and its replicas. It reports without threads, because a shared job forks."""
+
+    def __init__(self, settings: Settings, replicas: list[Contact]) -> None:
+        self.orphan_seconds = settings.orphan_seconds
+        # Whoever reads the job's script later has the token, but not this key.
+        self.fields = {"Authorization": f"Bearer {settings.token}", "Meshnode-Job-Key": secrets.token_urlsafe(32)}
+        #: By the node's URI.
+        self.links: dict[str, Link] = {}
+        self.orders: list[dict[str, Any]] | None = None
+        self.ordering_link: Link | None = None
+        for contact in [settings, *replicas]:
+            self.learn(contact)
+
+    @property
+    def is_cut_off(self) -> bool:
+        return not any(link.answer for link in self.links.values())
+
+    @property
+    def relays(self) -> list[Relay]:
+        return [link.relay for link in self.links.values() if link.relay]
+
+    def learn(self, contact: Contact) -> None:
+        link = self.links.get(contact.node)
+        if link is None and len(self.links) < MAX_NODES:
+            self.links[contact.node] = Link(Node(contact, self.fields), self.orphan_seconds)
+        elif link and link.answer is None and link.node.contact != contact:
+            link.node.contact = contact
+            link.node.trust(contact.issuer)
+
+    def speak_for(self, server: str) -> None:
+        """From now on it stands for one server of a shared job. Call this in that server's own process."""
+        self.fields["Meshnode-Server"] = server
+        for uri, link in self.links.items():
+            if link.node.reports is not None:
+                link.node.reports.close()
+            self.links[uri] = Link(link.node, self.orphan_seconds)
+            self.links[uri].rests_until = link.rests_until
+
+    def report(self, report: dict[str, object], log: Log) -> str | None:
+        """Returns why to stop, if there is a reason. Raises `Refused` once no node will have the job."""
+        others = len(self.links) - 1
+        timeout_seconds = max(REPLICAS_TIMEOUT_SECONDS / others, 1.0) if others else TIMEOUT_SECONDS
+        for link in list(self.links.values()):
+            if self.is_cut_off or time.monotonic() >= link.rests_until:
+                link.report(report, log, timeout_seconds)
+        refusals = [link.refusal for link in self.links.values() if link.refusal]
+        if len(refusals) == len(self.links):
+            raise refusals[0]
+        answers = [link.answer for link in self.links.values() if link.answer]
+        if answers:
+            self.follow([contact for answer in answers for contact in answer.replicas])
+        self.choose_orders()
+        return next((answer.stop for answer in answers if answer.stop), None)
+
+    def follow(self, replicas: list[Contact]) -> None:
+        """Adds the replicas that are new, and gives up a node that refuses the job and is named by none."""
+        named = {contact.node for contact in replicas}
+        self.links = {uri: link for uri, link in self.links.items() if uri in named or link.refusal is None}
+        for contact in replicas:
+            self.learn(contact)
+
+    def choose_orders(self) -> None:
+        """Replicas that are cut off from each other both give orders. The job stays with the one that it has followed."""
+        ordering = [link for link in self.links.values() if link.answer and link.answer.orders is not None]
+        if self.ordering_link not in ordering:
+            self.ordering_link = ordering[0] if ordering else None
+        answer = self.ordering_link.answer if self.ordering_link else None
+        self.orders = answer.orders if answer else None
+
+    def attach(self, server: Server) -> None:
+        """Lets each node that has taken the report of a listening server send requests to it."""
+        for link in self.links.values():
+            if link.answer and link.relay is None:
+                link.relay = Relay(link.node, server)
+
+
+class Job:
+    """Reports to the site until the server ends, a node says so, or all nodes stay out of reach."""
+
+    def __init__(self, site: Site, setup: Setup, log: Log) -> None:
+        self.site, self.setup, self.log = site, setup, log
+        self.has_listened = False
         self.warnings = 0
         for number in (signal.SIGTERM, signal.SIGINT, signal.SIGHUP, signal.SIGUSR1, signal.SIGUSR2):
             if signal.getsignal(number) != signal.SIG_IGN:
@@ -576,49 +720,20 @@ class Job:
         self.warnings = min(self.warnings + 1, 2 if number == signal.SIGINT else 1)
 
     def report(self, state: str, **facts: object) -> str | None:
-        """Returns why to stop, if there is a reason. Sets `failing_since` if the node was not reached."""
-        tail = self.log.tail
-        if tail != self.reported_log:
-            facts["log"] = tail.decode(errors="replace")
-        try:
-            stop = self.node.report({"state": state, "host": socket.gethostname(), **facts})
-        except OSError as error:
-            self.on_failed_report(error)
-            return None
-        self.failing_since = None
-        self.logged_error = None
-        self.was_accepted = True
-        self.reported_log = tail
-        return stop
-
-    def on_failed_report(self, error: OSError) -> None:
-        settings, now = self.settings, time.monotonic()
-        if isinstance(error, ssl.SSLCertVerificationError) and not self.was_accepted:
-            raise Refused(f"{settings.host} is not the node: {error}") from error
-        was_suspended = now - self.attempted_at > 4 * TIMEOUT_SECONDS
-        self.attempted_at = now
-        if self.failing_since is None or was_suspended:
-            self.failing_since = now
-        if self.relay:
-            self.relay.doubted_at = now
-        quiet_seconds = 2 * REPORT_SECONDS if self.was_accepted else QUIET_START_SECONDS
-        quiet_seconds = min(quiet_seconds, settings.orphan_seconds / 2)
-        if str(error) != self.logged_error and now - self.failing_since > quiet_seconds:
-            self.log.say(f"cannot report to the node at {settings.host}:{settings.port}: {error}")
-            self.reported_log = b""
-            self.logged_error = str(error)
-        if now - self.failing_since > settings.orphan_seconds:
-            raise Refused(f"the node has not answered for {settings.orphan_seconds:g} s") from error
+        """Returns why to stop, if there is a reason."""
+        return self.site.report({"state": state, "host": socket.gethostname(), **facts}, self.log)
 
     def introduce(self) -> int | None:
         """Returns the exit code if the job is not to go on."""
         # The first report binds the token to this job's key. No server is loaded for a node that cannot use it.
         warning = None if self.setup.is_aborted else self.setup.problem
-        while not self.was_accepted:
+        while True:
             stop = self.report("loading", warning=warning)
             if stop or self.warnings:
                 return self.stop(stop)
-            time.sleep(0 if self.was_accepted else RETRY_SECONDS)
+            if not self.site.is_cut_off:
+                break
+            time.sleep(RETRY_SECONDS)
         if self.setup.is_aborted:
             self.report("exited", exit=self.setup.problem)
             return self.setup.exit_code or 1
@@ -635,8 +750,8 @@ class Job:
             return self.supervise(server)
         finally:
             server.stop()
-            if self.relay:
-                self.relay.dialer.stop()
+            for relay in self.site.relays:
+                relay.dialer.stop()
 
     def stop(self, reason: str | None) -> int:
         self.log.say(f"stopping: {reason or 'a signal came'}")
@@ -644,10 +759,10 @@ class Job:
 
     def ending(self, server: Server) -> str | None:
         """How the server has ended; None while it runs."""
-        if self.relay and not self.relay.thread.is_alive():
+        if not all(relay.thread.is_alive() for relay in self.site.relays):
             return "its relay failed"
         ending = server.ending()
-        if ending and self.relay is None and self.setup.problem:
+        if ending and not self.has_listened and self.setup.problem:
             return f"{ending}, after {self.setup.problem}"
         return ending
 
@@ -662,14 +777,16 @@ class Job:
             has_begun_to_listen = state == "loading" and server.is_listening()
             if has_begun_to_listen:
                 state = "listening"
-            pause = REPORT_SECONDS if self.failing_since is None else RETRY_SECONDS
+            pause = RETRY_SECONDS if self.site.is_cut_off else REPORT_SECONDS
             if has_begun_to_listen or time.monotonic() - reported_at >= pause:
                 if stop := self.report(state, serverKey=server.key):
                     return self.stop(stop)
                 reported_at = time.monotonic()
             if has_begun_to_listen:
                 self.log.say_attached()
-                self.relay = Relay(self.node, server)
+                self.has_listened = True
+            if self.has_listened:
+                self.site.attach(server)
             time.sleep(RETRY_SECONDS if state == "loading" else 0.1)
         return self.drain(server)
 
@@ -677,7 +794,7 @@ class Job:
         """After a signal, keeps the server until the node has no more requests there."""
         while True:
             stop = self.report("ending", serverKey=server.key)
-            if stop or self.failing_since is not None or self.ending(server) or self.warnings > 1:
+            if stop or self.site.is_cut_off or self.ending(server) or self.warnings > 1:
                 return self.stop(stop)
             time.sleep(RETRY_SECONDS)
 
@@ -715,7 +832,7 @@ def load_sharing() -> types.ModuleType:
 def main() -> int:
     with open(3, encoding="utf-8") as file:
         settings, command = Settings(**json.loads(file.readline())), json.loads(file.readline())
-        gpu_fields = json.loads(file.readline())
+        gpu_fields, replicas = json.loads(file.readline()), contacts(json.loads(file.readline()))
     log = Log(sys.argv[1])
     setup = Setup(is_aborted=sys.argv[2] == "aborted", exit_code=int(sys.argv[3]))
     if setup.problem:
@@ -732,9 +849,9 @@ def main() -> int:
     try:
         if isinstance(command, dict):
             share = load_sharing()
-            job = share.SharedJob(Node(settings), setup, log, command, share.GPUSettings(**gpu_fields))
+            job = share.SharedJob(Site(settings, replicas), setup, log, command, share.GPUSettings(**gpu_fields))
             return int(job.serve(folder))
-        return Job(Node(settings), setup, log).run(sys.argv[4:] or command, folder)
+        return Job(Site(settings, replicas), setup, log).run(sys.argv[4:] or command, folder)
     except Refused as error:
         log.say(f"stopping: {error}")
         return 1

@@ -18,7 +18,7 @@ import traceback
 from dataclasses import asdict, dataclass
 from typing import NoReturn
 
-from attach import Job, Log, Node, Refused, Setup, descendants
+from attach import Job, Log, Refused, Setup, Site, descendants
 from background import adopt_orphans, send_signal
 from gpu_checks import GPUChecks, printable
 from gpus import GPUSettings, find_gpus, name_gpus, restrict_to
@@ -74,9 +74,9 @@ def digest(command: list[str]) -> str:
 
 
 class SharedJob(Job):
-    def __init__(self, node: Node, setup: Setup, log: Log, commands: dict[str, list[str]],
+    def __init__(self, site: Site, setup: Setup, log: Log, commands: dict[str, list[str]],
                  gpu_settings: GPUSettings) -> None:
-        super().__init__(node, setup, log)
+        super().__init__(site, setup, log)
         self.gpu_settings = gpu_settings
         self.commands = commands
         self.digests = {model: digest(command) for model, command in commands.items()}
@@ -136,8 +136,8 @@ class SharedJob(Job):
                     return self.stop(stop)
                 reported_at = time.monotonic()
                 # A node that has just started has no orders yet.
-                if self.failing_since is None and self.node.orders is not None:
-                    self.carry_out([Order(**order) for order in self.node.orders], folder)
+                if self.site.orders is not None:
+                    self.carry_out([Order(**order) for order in self.site.orders], folder)
             time.sleep(POLL_SECONDS)
 
     def inventory(self) -> dict[str, object]:
@@ -208,8 +208,8 @@ class SharedJob(Job):
             restrict_to(gpus)
             share = order.share / WHOLE * self.gpu_settings.memory_fraction
             command = [word.replace("{gpuShare}", f"{share:g}") for word in self.commands[order.model]]
-            self.node.speak_for(order.name)
-            job = Job(self.node, Setup(is_aborted=False, exit_code=0), log)
+            self.site.speak_for(order.name)
+            job = Job(self.site, Setup(is_aborted=False, exit_code=0), log)
             # The order to stop may have come before the keeper had its own handler.
             job.warnings = max(job.warnings, self.warnings)
             folder = tempfile.mkdtemp(dir=job_folder)

@@ -40,7 +40,7 @@ package final class GlobusLauncher: Launcher {
                 "script",
                 JobScript.text(
                     name: "@NAME@", setup: "@SETUP@", contact: "@CONTACT@", command: #"["@COMMAND@"]"#,
-                    gpuSettings: "@GPU_SETTINGS@"))
+                    gpuSettings: "@GPU_SETTINGS@", replicas: "@REPLICAS@"))
             $0.field("slurm setup", "")
             $0.field("slurm list", SlurmListing.commands)
             $0.field("slurm cancel", SlurmLauncher.cancelCommands(id: "@ID@"))
@@ -66,6 +66,8 @@ package final class GlobusLauncher: Launcher {
             $0.field("name", submission.name)
             $0.key("contact")
             $0.value(json: submission.contact)
+            $0.key("replicas")
+            $0.value(json: submission.replicas)
             $0.field("notAfter", Int(JobClock.now + (facts.clockOffsets.max() ?? 0) + Self.validSeconds))
             $0.field("minWalltimeSeconds", submission.constraints.walltimeSeconds?.lowerBound)
             $0.field("maxWalltimeSeconds", submission.constraints.walltimeSeconds?.upperBound)

@@ -13,7 +13,7 @@ The orders, each with {"version": 1}, and their results:
         {"output", "scheduler", "time", "recipes": {"MODEL": "<digest>"}, "walltimes": {"MODEL": <seconds>},
          "parts": {"NAME": {"base": "<digest>", "commands": {"MODEL": "<digest>"}}}, "faults": {"MODEL": "<text>"},
          "served": {"MODEL": ["<name>"], "NAME": {"MODEL": ["<name>"]}}}
-    {"action": "submit", "model", "name", "contact": {...}, "notAfter": <this machine's time>,
+    {"action": "submit", "model", "name", "contact": {...}, "replicas": [...], "notAfter": <this machine's time>,
      "minWalltimeSeconds", "maxWalltimeSeconds", "avoid": "<hosts>"}                                       {"output"}
     {"action": "rehearse", "model"}                                                     {"output", "walltimeSeconds"}
     {"action": "cancel", "id"}    {"action": "log", "name"}                                                {"output"}
@@ -307,7 +307,8 @@ class LoginNode:
             raise Refusal(f"its task reached the endpoint {time.time() - not_after:.0f} s too late")
         # In one pass, so that no value is searched for placeholders. JSON has no line end, which could end its place.
         values = {"@NAME@": name, "'@SETUP@'": shlex.quote(recipe.setup or ":"), "@CONTACT@": json.dumps(contact),
-                  '["@COMMAND@"]': json.dumps(recipe.command), "@GPU_SETTINGS@": json.dumps(recipe.gpu_settings)}
+                  '["@COMMAND@"]': json.dumps(recipe.command), "@GPU_SETTINGS@": json.dumps(recipe.gpu_settings),
+                  "@REPLICAS@": json.dumps(order.get("replicas", []))}
         script = re.sub("|".join(map(re.escape, values)), lambda found: values[found[0]], TEXTS["script"])
         seconds = recipe.walltime_seconds if contact.get("token") else min(recipe.walltime_seconds, PROBE_SECONDS)
         program = "sbatch" if self.scheduler == "slurm" else "qsub"

@@ -10,6 +10,7 @@ import Transport
 
 extension UsageCapability {
     func registerUsage(in registry: inout Registry) {
+        registry.replicas.answer(Self.sums) { query, _ in query.by.isEmpty ? nil : try? await recorder.accounts.sums(query) }
         registry.route(
             "usage", .get, "/mesh/usage", role: .viewer, handler: showUsage,
             .init(
@@ -20,7 +21,7 @@ extension UsageCapability {
         registry.route(
             "ownUsage", .get, "/v1/usage", role: .user, handler: showOwnUsage,
             .init(
-                .models, "Your usage through this node", text: "Grouped by model and day by default.",
+                .models, "Your usage through this node and its replicas", text: "Grouped by model and day by default.",
                 query: .usage, response: .usage))
         registry.route(
             "siteUsage", .get, "/mesh/usage/sites", role: .viewer, handler: showSiteUsage,
@@ -53,13 +54,26 @@ extension UsageCapability {
         try await respond(call, query)
     }
 
-    /// `GET /v1/usage`: the caller's own usage at this node.
+    /// `GET /v1/usage`: the caller's own usage at this node and its replicas.
     func showOwnUsage(_ call: HTTPCall) async throws(APIError) {
         var query = try usageQuery(call.exchange, by: [.model, .day])
         guard let user = call.caller?.user else { return }
         query.owner = ResourceOwner(subject: user.accountSubject, username: user.accountName)
-        try await respond(call, query)
+        guard api.replicas != nil else { return try await respond(call, query) }
+        // A row's place in the order is known only once all its parts are added.
+        var whole = query
+        whole.offset = 0
+        whole.limit = UsageQuery.maxRows
+        let own = try await queryAccounts { [whole] (usage) throws(StorageError) in try await usage.sums(whole) }
+        let others = await api.askReplicas(Self.sums, whole)
+        let json = Task.detached { [query] in
+            let sums = UsageSum.adding(own + others.answers.flatMap(\.answer))
+            return Self.json(Array(sums.dropFirst(query.offset)), query, replicasAway: others.away)
+        }
+        await call.json(await json.value)
     }
+
+    private static let sums = ReplicaQuestion<UsageQuery, [UsageSum]>("usage", timeoutSeconds: 8)
 
     /// `GET /mesh/usage/sites?since=T&until=T`
     func showSiteUsage(_ call: HTTPCall) async throws(APIError) {
@@ -153,7 +167,7 @@ extension UsageCapability {
         }
     }
 
-    private static func json(_ sums: [UsageSum], _ query: UsageQuery) -> String {
+    private static func json(_ sums: [UsageSum], _ query: UsageQuery, replicasAway away: [String] = []) -> String {
         JSONWriter.object { root in
             root.objects("rows", sums.prefix(query.limit)) { row, sum in
                 for (part, name) in zip(query.by, sum.names) { row.field(part.rawValue, name) }
@@ -165,6 +179,7 @@ extension UsageCapability {
                 row.field("nodeHours", sum.nodeHours)
             }
             root.field("more", sums.count > query.limit)
+            root.field(replicasAway: away)
         }
     }
 }
@@ -231,7 +246,7 @@ extension Schema {
                     ("cachedTokens", .integer), ("nodeHours", .maybe(.number)),
                 ])
         ],
-        "more": .boolean,
+        "more": .boolean, "replicasAway": .replicasAway,
     ]
 
     fileprivate static let siteUsage: Schema = [

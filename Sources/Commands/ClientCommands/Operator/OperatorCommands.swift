@@ -123,9 +123,12 @@ package enum PurgeCommand {
     private struct PurgeRequest: Encodable { var user: String }
     private struct Purged: Decodable { var removed: [String: Int] }
 
+    /// The node waits for the user's requests to end, and then for its replicas.
+    private static let timeoutSeconds = 90.0
+
     package static func run(_ invocation: Invocation) throws(CommandFailure) {
         let user = invocation.text(.purgedUser) ?? ""
-        let body = try NodeClient(invocation).post("/mesh/purge", PurgeRequest(user: user))
+        let body = try NodeClient(invocation, timeoutSeconds: timeoutSeconds).post("/mesh/purge", PurgeRequest(user: user))
         if invocation.flag(.json) { return Output.writeLine(body) }
         let removed = try decode(Purged.self, body).removed
         if removed.values.allSatisfy({ $0 == 0 }) {

@@ -70,6 +70,7 @@ struct UsageTable {
         let response = try node.send(request)
         if response.status == 400 { return UsageTable(by: parts, rows: try fetchPages(target, from: node)) }
         guard response.status == 200 else { throw CommandFailure(exitCode: 1, message: node.explain(response)) }
+        node.noteReplicasAway(in: response.body, path: path, method: "GET")
         let all = try decode(Response.self, response.body)
         guard !all.more else { throw tooManyRows }
         return UsageTable(by: parts, rows: all.rows)

@@ -113,6 +113,7 @@ final class ForwardedRequest {
         let mustStayAtHomeSite = exchange.request.head.first(.meshDataClass) != nil
         var exhausted: Set<String> = []
         var (refusal, connectionError): (APIError?, APIError?)
+        var unknownKey: APIError?
         while tried.count < Self.maximumAttempts,
             let node = await chooser.choose(where: {
                 !exhausted.contains($0.url) && (!mustStayAtHomeSite || chooser.isHome($0))
@@ -143,7 +144,12 @@ final class ForwardedRequest {
                     }
                     if !mustStayAtHomeSite { node.rejectsUserUntil = pool.loop.now + 60_000_000_000 }
                     exhausted.insert(node.url)
-                    refusal = refusal ?? error
+                    // The key may be that of another node, if this one has never taken it.
+                    if error.code == "invalid_key", !node.hasAcceptedToken {
+                        unknownKey = error
+                    } else {
+                        refusal = refusal ?? error
+                    }
                 }
             } catch {
                 if exchange.clientIsGone || !exchange.stream.isOpen { return nil }
@@ -165,7 +171,11 @@ final class ForwardedRequest {
                 guard canContinue, isRepeatable || !wasSent else { return connectionError }
             }
         }
-        let reasons = chooser.nodes.compactMap { node in chooser.exclusion(of: node).map { "\(node.name): \($0)" } }
+        let isHomeNodeDown = chooser.nodes.contains { chooser.isHome($0) && $0.problem != nil }
+        if !isHomeNodeDown { refusal = refusal ?? unknownKey }
+        let reasons =
+            chooser.nodes.compactMap { node in chooser.exclusion(of: node).map { "\(node.name): \($0)" } }
+            + (unknownKey == nil ? [] : ["the others do not know this key"])
         return refusal
             ?? APIError(
                 503, type: "server_error", code: "no_node",

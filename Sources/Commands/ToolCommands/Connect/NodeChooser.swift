@@ -73,6 +73,7 @@ final class NodeChooser {
     func recordSuccess(_ node: EntryNode) {
         if node !== current { connector.log.info("using \(node.name) at \(node.url)") }
         current = node
+        node.hasAcceptedToken = true
     }
 
     func recordFailure(_ node: EntryNode, _ reason: String) {
@@ -218,6 +219,7 @@ final class EntryNode {
     var roundTripSeconds: Double?
     /// Until when the node is assumed to reject this user, in monotonic nanoseconds.
     var rejectsUserUntil: UInt64 = 0
+    var hasAcceptedToken = false
     var isBeingProbed = false
     /// Whether the node has proved that it knows the given token, or nil if it has not been challenged.
     var knowsToken: Bool?

@@ -73,6 +73,8 @@ public final class Gate: Sendable {
         }
     }
 
+    package func setShare(_ share: ReplicaShare) { change { $0.share = share } }
+
     /// - Parameter limit: nil if the server has none.
     func setMeasuredLimit(_ limit: Int?, size: ServerSize = .single) {
         change { state in

@@ -1,3 +1,4 @@
+import Base
 import Gossip
 import Scaling
 import Selection
@@ -23,6 +24,8 @@ struct GateState {
     var measured: Int?
     /// Whether `cap` is neither configured nor reported.
     var isCapAssumed: Bool
+    /// This node's part of `cap`, if its replicas use the same servers.
+    var share = ReplicaShare.whole
     /// Whether a request has found no free slot since `takeDemand`.
     var wasFull = false
     var running = 0
@@ -61,7 +64,8 @@ struct GateState {
     // MARK: Room
 
     /// The effective concurrency limit.
-    var slots: Int { isMeasured ? min(cap, measured ?? cap) : cap }
+    var slots: Int { isMeasured ? min(ownCap, measured ?? ownCap) : ownCap }
+    private var ownCap: Int { share.isWhole || isCapAssumed ? cap : share.part(of: cap) }
     var hasRoom: Bool { running < slots && !isClosed }
     var waiting: Int { queue.count + guestQueue.count }
 

@@ -13,7 +13,7 @@ package enum Requester: Sendable {
 }
 
 /// The requests of a model at one moment.
-package struct RequestLoad: Sendable, Equatable {
+package struct RequestLoad: Codable, Sendable, Equatable {
     package var running = 0
     /// Requests that wait for a slot, at the node or at a server.
     package var waiting = 0
@@ -29,9 +29,18 @@ package struct RequestLoad: Sendable, Equatable {
     package init() {}
 
     var isInUse: Bool { running + waiting > 0 || arrivals.total > 0 }
+
+    /// Counts another replica's requests at the same servers too.
+    package mutating func add(_ other: RequestLoad) {
+        func bounded(_ count: Int) -> Int { Int(UInt32(clamping: count)) }
+        running += bounded(other.running)
+        waiting += bounded(other.waiting)
+        waitingBatch += bounded(other.waitingBatch)
+        arrivals.add(other.arrivals)
+    }
 }
 
-package struct Arrivals: Sendable, Equatable {
+package struct Arrivals: Codable, Sendable, Equatable {
     package var own = 0.0
     /// Those of them that are a batch's.
     package var batches = 0.0
@@ -41,6 +50,13 @@ package struct Arrivals: Sendable, Equatable {
     package init() {}
 
     var total: Double { own + guests + bystanders }
+
+    package mutating func add(_ other: Arrivals) {
+        own += other.own
+        batches += other.batches
+        guests += other.guests
+        bystanders += other.bystanders
+    }
 
     package mutating func add(_ requester: Requester) {
         switch requester {

@@ -2,7 +2,7 @@ extension Planner {
     /// What must survive a restart of the node. Any change but a new optional field needs a new version of `jobs.json`.
     package struct Memory: Codable, Sendable, Equatable {
         /// The beginning of the names of this model's jobs, and of no others.
-        package let prefix: String
+        package internal(set) var prefix: String
         /// Oldest first, including the latest that have ended.
         package internal(set) var jobs: [Job] = []
         /// The operator's override of `isKept`.

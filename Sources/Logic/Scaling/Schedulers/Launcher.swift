@@ -20,6 +20,8 @@ package struct Submission: Sendable {
     package var model: String
     /// A JSON object that tells the job how to reach its node, and holds its token.
     package var contact: String
+    /// A JSON array that tells it the same of that node's replicas. An earlier release's function for jobs would reject it in `contact`.
+    package var replicas = "[]"
     /// A launcher that has the model's recipe itself ignores this one.
     package var recipe: JobRecipe
     package var constraints = JobConstraints()

@@ -27,7 +27,7 @@ public struct QuotaRule: Sendable, Hashable {
     public var cachedTokenWeight = 1.0
     /// Maximum number of in-flight requests at one node.
     public var concurrentRequests: Int?
-    /// Whether all nodes with this rule share one count. Concurrent requests are always counted per node.
+    /// Whether all nodes with this rule share one count. Concurrent requests are counted only with replicas.
     public var isShared: Bool
 
     /// Maximum number of rules per node.

@@ -6,7 +6,7 @@ import Gossip
 /// A provider may give two accounts names that are the same to a node, or pass a name on to another account. So a name stays with the first account
 /// of its issuer that used it here. And a block of a name applies to all who have had it.
 public final class UserNames: Sendable {
-    public struct Entry: Sendable, Equatable {
+    public struct Entry: Codable, Sendable, Equatable {
         /// `UserIdentity.person`.
         public let person: String
         public let subject: String
@@ -22,6 +22,10 @@ public final class UserNames: Sendable {
         public init(person: String, subject: String, name: String, isExclusive: Bool, site: String, day: Int) {
             (self.person, self.subject, self.name) = (person, subject, name)
             (self.isExclusive, self.site, self.day) = (isExclusive, site, day)
+        }
+
+        fileprivate func isSameName(as other: Entry) -> Bool {
+            isExclusive == other.isExclusive && (name == other.name || name.lowercased() == other.name.lowercased())
         }
 
         fileprivate var ownerKey: String { "\(subject.prefix { $0 != "#" }) \(name.lowercased())" }
@@ -97,9 +101,7 @@ public final class UserNames: Sendable {
     /// Nil if the name is taken, or there is no room for it.
     private func record(_ seen: Entry, in state: inout State) -> (Entry, hasChanged: Bool)? {
         let known = state.byPerson[seen.person] ?? []
-        if let index = known.firstIndex(where: {
-            $0.isExclusive == seen.isExclusive && ($0.name == seen.name || $0.name.lowercased() == seen.name.lowercased())
-        }) {
+        if let index = known.firstIndex(where: { $0.isSameName(as: seen) }) {
             var entry = known[index]
             guard entry.day < seen.day else { return (entry, hasChanged: false) }
             entry.day = seen.day
@@ -112,6 +114,24 @@ public final class UserNames: Sendable {
         }
         state.add(seen)
         return (seen, hasChanged: true)
+    }
+
+    /// Takes in an entry that another replica has recorded.
+    public func merge(_ entry: Entry) {
+        state.withLock { state in
+            guard let index = state.byPerson[entry.person]?.firstIndex(where: { $0.isSameName(as: entry) }) else {
+                return state.add(entry)
+            }
+            let day = state.byPerson[entry.person]?[index].day ?? 0
+            state.byPerson[entry.person]?[index].day = max(day, entry.day)
+        }
+    }
+
+    /// The exclusive names that several accounts have, because each has first used it at another replica.
+    public var contestedNames: Set<String> {
+        let state = state.withLock { $0 }
+        let entries = state.byPerson.values.joined()
+        return Set(entries.filter { $0.isExclusive && state.owners[$0.ownerKey] != $0.subject }.map(\.name))
     }
 
     /// Whether a name is recorded as this account's alone.

@@ -66,7 +66,7 @@ public struct AccountRow: Sendable, Equatable, Codable {
 }
 
 /// A node's role in a request: it received the request, ran it, or both.
-public enum AccountScope: String, Sendable, CaseIterable {
+public enum AccountScope: String, Codable, Sendable, CaseIterable {
     case entered, served
 
     /// The bit for this scope in the `scope` column.

@@ -1,7 +1,7 @@
 /// A usage query: which requests to sum and how to group them.
-public struct UsageQuery: Sendable, Equatable {
+public struct UsageQuery: Codable, Sendable, Equatable {
     /// A dimension to group by.
-    public enum Part: String, Sendable, CaseIterable {
+    public enum Part: String, Codable, Sendable, CaseIterable {
         /// The user, the domain of the user name, and the API key used.
         case user, institution, key
         case project, model
@@ -48,7 +48,7 @@ public struct UsageQuery: Sendable, Equatable {
 }
 
 /// One result row of a usage query.
-public struct UsageSum: Sendable, Equatable {
+public struct UsageSum: Codable, Sendable, Equatable {
     /// The value of each dimension, in query order; nil if it has none.
     public var names: [String?]
     public var requests: Int
@@ -71,5 +71,21 @@ public struct UsageSum: Sendable, Equatable {
         self.outputTokens = outputTokens
         self.cachedTokens = cachedTokens
         self.nodeHours = nodeHours
+    }
+
+    /// Adds up the rows of several nodes that have the same names. The largest comes first, as in each node's own result.
+    public static func adding(_ sums: [UsageSum]) -> [UsageSum] {
+        let totals = Dictionary(sums.map { ($0.names, $0) }) { first, second in
+            UsageSum(
+                names: first.names, requests: first.requests &+ second.requests, failures: first.failures &+ second.failures,
+                inputTokens: first.inputTokens &+ second.inputTokens,
+                outputTokens: first.outputTokens &+ second.outputTokens,
+                cachedTokens: first.cachedTokens &+ second.cachedTokens)
+        }
+        func size(_ sum: UsageSum) -> (Int, Int) { (sum.inputTokens &+ sum.outputTokens, sum.requests) }
+        func names(_ sum: UsageSum) -> [String] { sum.names.map { $0 ?? "" } }
+        return totals.values.sorted {
+            size($0) == size($1) ? names($0).lexicographicallyPrecedes(names($1)) : size($0) > size($1)
+        }
     }
 }

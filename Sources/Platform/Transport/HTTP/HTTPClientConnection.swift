@@ -95,6 +95,12 @@ public final class HTTPClientConnection {
         return true
     }
 
+    /// Prepares for another request that must use this very connection. The last response must have been read to its end.
+    package func beginNextRequest() throws(TransportError) {
+        guard isReusable else { throw TransportError(.connectionLost, "the server has ended the connection") }
+        begin(isReused: true)
+    }
+
     private func consumeHandedOut() {
         stream.input.consume(handedOut)
         handedOut = 0

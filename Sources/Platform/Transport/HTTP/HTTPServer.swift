@@ -11,7 +11,7 @@ public protocol HTTPHandler: Sendable {
 /// The HTTP server side of a connection, regardless of which side dialed it.
 final class HTTPServerConnection {
     private let stream: Stream
-    private let service: HTTPService
+    let service: HTTPService
     private let exchange: HTTPExchange
     private let worker: WorkerContext
     private var isIdle = true

@@ -36,11 +36,12 @@ public actor Worker {
     public nonisolated let loop: Loop
     public nonisolated var unownedExecutor: UnownedSerialExecutor { loop.asUnownedSerialExecutor() }
     let context: WorkerContext
-    private var acceptors: [Acceptor] = []
+    private var acceptors: [(acceptor: Acceptor, service: HTTPService)] = []
     private var connections: [ObjectIdentifier: HTTPServerConnection] = [:]
     /// The connections that are not established yet, by service.
     private var handshakes: [ObjectIdentifier: HandshakeQueue] = [:]
     private var draining = false
+    private var sparedService: HTTPService?
 
     public init(index: Int) throws(TransportError) {
         let loop = try Loop()
@@ -80,7 +81,7 @@ public actor Worker {
         let acceptor = Acceptor(descriptor: descriptor, isShared: socket.shared, loop: loop, queue: queue) { connection in
             self.assumeIsolated { $0.accepted(connection, service) }
         }
-        acceptors.append(acceptor)
+        acceptors.append((acceptor, service))
         acceptor.start()
     }
 
@@ -141,20 +142,22 @@ public actor Worker {
     private func serveConnection(over stream: Stream, _ service: HTTPService) async {
         let connection = HTTPServerConnection(stream: stream, service: service, worker: context)
         connections[ObjectIdentifier(connection)] = connection
-        connection.isDraining = draining
+        connection.isDraining = draining && service !== sparedService
         await connection.run(handshakes: handshakes(of: service))
         connections[ObjectIdentifier(connection)] = nil
     }
 
     /// Stops listening and closes idle connections. In-flight requests finish, then their connections close.
     ///
+    /// - Parameter spared: a service that goes on as before.
     /// - Returns: whether idle connections may still deliver one more request (`HTTPServerTimeouts.drainGrace`).
     @discardableResult
-    public func drain() -> Bool {
+    public func drain(sparing spared: HTTPService? = nil) -> Bool {
         draining = true
-        for acceptor in acceptors { acceptor.close() }
-        acceptors.removeAll()
-        return connections.values.reduce(arrivalCount > 0) { $1.drain() || $0 }
+        sparedService = spared
+        for (acceptor, service) in acceptors where service !== spared { acceptor.close() }
+        acceptors.removeAll { $0.service !== spared }
+        return connections.values.filter { $0.service !== spared }.reduce(arrivalCount > 0) { $1.drain() || $0 }
     }
 
     /// Closes every inbound and outbound connection on this loop whose peer is no longer trusted. Pending operations fail immediately with

@@ -134,6 +134,15 @@ extension Stream {
         return der(presented)
     }
 
+    /// A value that only the two ends of this TLS connection have (RFC 9266). Nil without TLS.
+    public var channelBinding: [UInt8]? {
+        guard let tls else { return nil }
+        let label = "EXPORTER-Channel-Binding"
+        var binding = [UInt8](repeating: 0, count: 32)
+        let result = SSL_export_keying_material(tls.ssl, &binding, binding.count, label, label.utf8.count, nil, 0, 0)
+        return result == 1 ? binding : nil
+    }
+
     /// When the first of the two sides' certificates expires, in seconds since 1970. The authentication is only valid until then.
     var certificatesExpireAt: Int64? {
         guard let tls else { return nil }

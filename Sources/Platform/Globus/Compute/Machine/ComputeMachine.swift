@@ -1,3 +1,4 @@
+import Base
 import Logins
 
 /// Decides when each Globus Compute task of one client id is submitted, polled and abandoned. It is a value without its own clock, network or
@@ -6,7 +7,9 @@ import Logins
 /// Invariants: no window has more requests than allowed, counting all kinds; a task's outcome is reported once; a task that may have started is
 /// not resubmitted, and none is submitted more than twice; no state remains after a task ends.
 struct ComputeMachine: Sendable {
-    let settings: ComputeSettings
+    private let configured: ComputeSettings
+    /// With this node's part of the request budget.
+    private(set) var settings: ComputeSettings
     var now: UInt64 = 0
     var jitter: JitterGenerator
     var window: RequestWindow
@@ -49,6 +52,7 @@ struct ComputeMachine: Sendable {
 
     init(settings: ComputeSettings, seed: UInt64) {
         let settings = settings.clamped
+        configured = settings
         self.settings = settings
         jitter = JitterGenerator(seed: seed)
         window = RequestWindow(
@@ -59,6 +63,18 @@ struct ComputeMachine: Sendable {
     /// Advances time. Call it at `nextTick`, or at any other time.
     mutating func onTick(now: UInt64) -> [ComputeDirective] {
         begin(now)
+        return finish()
+    }
+
+    /// Other nodes have begun or ceased to use the same client id.
+    mutating func onShare(_ share: ReplicaShare, now: UInt64) -> [ComputeDirective] {
+        begin(now)
+        var part = configured
+        part.requestsPerWindow = share.part(of: configured.requestsPerWindow)
+        part.pollReserve = share.part(of: configured.pollReserve)
+        part.submitReserve = share.part(of: configured.submitReserve)
+        settings = part.clamped
+        window.limit = settings.requestsPerWindow
         return finish()
     }
 

@@ -8,7 +8,7 @@ struct RequestWindow: Sendable {
         let kind: RequestKind
     }
 
-    let limit: Int
+    var limit: Int
     /// Length of the window, in nanoseconds.
     let length: UInt64
     /// The requests in the window, oldest first.

@@ -125,6 +125,9 @@ public final class ComputeService: Sendable {
         perform(actions)
     }
 
+    /// Limits this node to its part of the client's requests.
+    public func setShare(_ share: ReplicaShare) { feed { machine, now in machine.onShare(share, now: now) } }
+
     /// A directive resolved to the task or waiter that it applies to.
     enum Action: Sendable {
         case submit(UInt64, SubmitBatch)

@@ -1,0 +1,399 @@
+"""What users and operators see of a site's replicas. test_replica_jobs.py has the jobs."""
+
+import concurrent.futures
+import contextlib
+import datetime
+import json
+import pathlib
+import re
+import shutil
+import signal
+import sqlite3
+import time
+
+import httpx
+import pytest
+
+from testkit.clients.local_proxy import connected
+from testkit.clients.tables import await_end, create, repeat
+from testkit.clients.user import User
+from testkit.inference.server_stand_in import StandIn
+from testkit.processes import wait_for
+from testkit.rigs.harness import contents, run
+from testkit.rigs.job_sites import OPERATOR, SECONDS, Node
+from testkit.rigs.lab import bearer, question
+from testkit.rigs.lone_node import entry
+from testkit.rigs.nodes import TOKENS
+from testkit.rigs.replicas import Replicas, stop, write_secret
+from testkit.rigs.sites import Clock
+
+#: Less than the life of the tests' root.
+YEAR = 360 * 86_400
+
+
+@pytest.fixture
+def server():
+    with contextlib.closing(StandIn()) as running:
+        yield running
+
+
+@pytest.fixture
+def site(tmp_path, server):
+    with Replicas(tmp_path, 2, models=[entry(server)]) as running:
+        yield running
+
+
+def succeeded(answer):
+    assert answer.is_success, answer.text
+    return answer.json()
+
+
+def operate(node, method, path, body=None):
+    return succeeded(node.client.request(method, path, json=body, headers=OPERATOR))
+
+
+def new_key(node, name="notebook", **limits):
+    return succeeded(node.client.post("/v1/keys", json={"name": name, **limits}))
+
+
+def new_person(node, name):
+    return operate(node, "POST", "/mesh/users", {"name": name, "key": True})["key"]
+
+
+def status(node, token):
+    return node.client.get("/v1/models", headers=bearer(token)).status_code
+
+
+def await_finding(node, words):
+    wait_for(f"status says: {words}", lambda: words in " ".join(node.command("status", "--wide").stdout.split()), SECONDS)
+
+
+def state_of(node):
+    return pathlib.Path(node.settings["stateDirectory"])
+
+
+def test_a_key_works_and_ends_everywhere_at_once(site):
+    first, second = site.nodes
+    made = new_key(first)
+    assert "replicasAway" not in made
+    first.process.send_signal(signal.SIGSTOP)
+    assert status(second, made["key"]) == 200
+    first.process.send_signal(signal.SIGCONT)
+    assert [key["id"] for key in succeeded(second.client.get("/v1/keys"))["data"]] == [made["id"]]
+    succeeded(second.client.delete(f"/v1/keys/{made['id']}"))
+    assert status(first, made["key"]) == 401
+
+
+def test_a_link_is_used_once_and_its_login_works_everywhere(site):
+    first, second = site.nodes
+    link = {"secret": operate(first, "POST", "/mesh/users", {"name": "alice"})["link"].partition("#link=")[2]}
+    login = succeeded(second.client.post("/page/link", json=link))["token"]
+    assert not first.client.post("/page/link", json=link).is_success
+    assert status(first, login) == 200
+    key = succeeded(first.client.post("/v1/keys", json={"name": "k"}, headers=bearer(login)))["key"]
+    operate(second, "DELETE", "/mesh/users/alice")
+    assert [status(first, token) for token in (login, key)] == [401, 401]
+
+
+def test_a_login_at_the_page_ends_everywhere(site):
+    first, second = site.nodes
+    session = succeeded(first.client.post("/page/session"))["token"]
+    assert status(second, session) == 200
+    assert second.client.delete("/page/session", headers=bearer(session)).is_success
+    assert status(first, session) == 401
+
+
+def test_a_block_holds_everywhere_until_it_is_lifted_anywhere(site):
+    first, second = site.nodes
+    key = new_person(first, "alice")
+    block = operate(first, "POST", "/mesh/blocks", {"kind": "user", "subject": "alice", "reason": "a test"})
+    assert second.ask(headers=bearer(key)).json()["error"]["code"] == "user_blocked"
+    operate(second, "DELETE", f"/mesh/blocks/{block['id']}")
+    assert first.ask(headers=bearer(key)).status_code == 200
+
+
+def test_a_user_has_one_private_cache(site, server):
+    key = new_person(site.nodes[0], "alice")
+    for headers in (bearer(key), None):
+        for node in site.nodes:
+            succeeded(node.ask(headers=headers))
+    salts = [body["cache_salt"] for body in server.generated[-4:]]
+    assert salts[0] == salts[1] != salts[2] == salts[3]
+
+
+def test_a_key_ends_with_its_static_token(site):
+    first, second = site.nodes
+    key = new_key(first)["key"]
+    second.reload(tokens=[token | {"sha256": "0" * 64} if token["name"] == "user" else token
+                          for token in second.settings["tokens"]])
+    assert status(second, key) == 401
+
+
+def test_a_user_sees_one_site(site, server):
+    first, second = site.nodes
+    server.script = repeat
+    tables = [await_end(node.client, create(node.client, "text\nHello\n", prompt="{text}")) for node in site.nodes]
+    for path in ("/v1/files", "/v1/batches", "/v1/batches?limit=1", f"/v1/batches?after={tables[1]['id']}"):
+        assert succeeded(first.client.get(path)) == succeeded(second.client.get(path))
+    assert {batch["id"] for batch in first.client.get("/v1/batches").json()["data"]} == {one["id"] for one in tables}
+    for node in site.nodes:
+        wait_for("it is added", lambda node=node: node.client.get("/v1/usage").json()["rows"][0]["requests"] == 2, SECONDS)
+
+    second.kill()
+    for path in ("/v1/files", "/v1/batches", "/v1/keys", "/v1/usage"):
+        assert succeeded(first.client.get(path))["replicasAway"] == ["gpu/n2"]
+    paths = [f"/v1/batches/{tables[1]['id']}", f"/v1/files/{tables[1]['input_file_id']}/content"]
+    assert [first.client.get(path).status_code for path in paths] == [503, 503]
+    second.start()
+    for path in paths:
+        wait_for("it is back", lambda path=path: first.client.get(path).is_success, SECONDS)
+
+
+def test_a_purge_covers_all_replicas(site):
+    first, second = site.nodes
+    key = new_person(first, "alice")
+    upload = {"files": {"file": ("t.csv", "text\nher own words\n")}, "data": {"purpose": "user_data"}}
+    succeeded(second.client.post("/v1/files", headers=bearer(key), **upload))
+    assert any(b"her own words" in content for content in contents(state_of(second)).values())
+    assert "replicasAway" not in operate(first, "POST", "/mesh/purge", {"user": "alice"})
+    assert status(second, key) == 401
+    assert not any(b"her own words" in content for content in contents(state_of(second)).values())
+
+
+def test_quotas_count_once(tmp_path, server):
+    began = time.monotonic()
+    with Replicas(tmp_path, 2, models=[entry(server)], quotas=[{"name": "few", "requestsPerMinute": 6}]) as site:
+        answers = [node.ask().status_code for _ in range(6) for node in site.nodes]
+        refilled = (time.monotonic() - began) * 6 / 60
+        assert 0 < answers.count(200) <= 6 + refilled and set(answers) == {200, 429}
+
+
+@pytest.mark.parametrize("end", [stop, Node.kill], ids=["stop", "kill"])
+def test_a_generous_quota_refuses_nobody_while_replicas_restart(tmp_path, server, end):
+    quota = {"name": "ample", "each": "user", "requestsPerMinute": 600, "tokensPerDay": 10**7, "tokensPerMonth": 10**8}
+    with Replicas(tmp_path, 2, models=[entry(server)], quotas=[quota]) as site:
+        for down, up in (site.nodes, site.nodes[::-1], site.nodes):
+            end(down)
+            succeeded(up.ask())
+            down.start()
+            succeeded(down.ask())
+            site.await_agreement()
+
+
+def test_a_new_replica_serves_under_a_daily_quota_while_the_first_is_away(tmp_path, server):
+    with Replicas(tmp_path, 1, models=[entry(server)], quotas=[{"name": "ample", "tokensPerDay": 10**7}]) as site:
+        [first] = site.nodes
+        succeeded(first.ask())
+        second = site.add_replica()
+        site.await_agreement()
+        first.kill()
+        succeeded(second.ask())
+
+
+def test_concurrent_requests_count_once(tmp_path, server):
+    def hold(handler, body):
+        server.released.wait()
+        repeat(handler, body)
+
+    quota = {"name": "few", "each": "user", "concurrentRequests": 1}
+    with (
+        Replicas(tmp_path, 2, models=[entry(server)], quotas=[quota]) as site,
+        concurrent.futures.ThreadPoolExecutor() as users,
+    ):
+        first, second = site.nodes
+        server.script = hold
+        held = users.submit(first.ask, "Held.")
+        try:
+            wait_for("the server has it", lambda: "Held." in str(server.generated), SECONDS)
+            assert second.ask().status_code == 429
+        finally:
+            server.released.set()
+        succeeded(held.result())
+        wait_for("there is room again", lambda: second.ask().is_success, SECONDS)
+
+
+def test_a_servers_slots_count_once(tmp_path, server):
+    def slots(node):
+        return sum(model["slots"] for one in node.read("/mesh/load")["sites"] for model in one["models"])
+
+    model = entry(server)
+    model["backend"]["slots"] = 5
+    with Replicas(tmp_path, 2, models=[model]) as site:
+        first, second = site.nodes
+        wait_for("both offer it", lambda: len(first.read("/mesh/catalog")["models"][0]["sites"]) == 2, SECONDS)
+        wait_for("the slots are divided", lambda: slots(first) == 5, SECONDS)
+        stop(second)
+        site.await_agreement(first)
+        wait_for("one has them all", lambda: slots(first) == 5, SECONDS)
+
+
+def test_connect_tries_the_replicas_of_a_key(site, tmp_path):
+    first, second = site.nodes
+    user = User(tmp_path)
+    user.environment["MESHNODE_TOKEN"] = new_key(first)["key"]
+    with connected(user, "--node", first.api) as local:
+        wait_for("it knows the replica", lambda: "gpu/n2" in str(local.status()["nodes"]), SECONDS)
+        first.kill()
+        assert local.chat("m").headers["x-mesh-entry"] == "gpu/n2"
+        second.kill()
+        assert local.chat("m").status_code == 503
+
+
+def test_connect_does_not_call_a_key_revoked_while_its_node_is_down(tmp_path, server):
+    with Replicas(tmp_path, 0, models=[entry(server)]) as site:
+        first, _ = (site.add_replica(siteSecretFile=None) for _ in range(2))
+        user = User(tmp_path)
+        made = new_key(first)
+        user.environment["MESHNODE_TOKEN"] = made["key"]
+        with connected(user, "--node", first.api) as local:
+            wait_for("it knows the other node", lambda: "gpu/n2" in str(local.status()["nodes"]), SECONDS)
+            first.kill()
+            assert local.chat("m").status_code == 503
+            first.start()
+            succeeded(first.client.delete(f"/v1/keys/{made['id']}"))
+            wait_for("the key is refused", lambda: local.chat("m").status_code == 401, SECONDS)
+
+
+def test_a_replica_catches_up_before_it_serves(site):
+    first, second = site.nodes
+    old = new_key(first)
+    second.kill()
+    revoked = first.command("keys", "revoke", old["id"])
+    assert revoked.returncode == 0 and "gpu/n2" in revoked.stderr
+    await_finding(first, "the replica gpu/n2 is away")
+    new = new_key(first)
+    second.start()
+    first.process.send_signal(signal.SIGSTOP)
+    assert [status(second, made["key"]) for made in (old, new)] == [401, 200]
+
+
+def test_changes_on_both_sides_of_a_partition_are_joined(site):
+    first, second = site.nodes
+    contested = new_key(first, expiresInSeconds=86_400)
+    second.kill()
+    succeeded(first.client.delete(f"/v1/keys/{contested['id']}"))
+    keys = [new_person(first, "alice")]
+    first.kill()
+    second.start()
+    operate(second, "POST", f"/mesh/keys/{contested['id']}/extend", {})
+    keys.append(new_person(second, "bob"))
+    first.start()
+    for node in site.nodes:
+        wait_for("the revocation wins", lambda node=node: status(node, contested["key"]) == 401, SECONDS)
+        wait_for("both people work", lambda node=node: [status(node, key) for key in keys] == [200, 200], SECONDS)
+
+
+@pytest.mark.parametrize("lost", [None, "replicas.db", "keys.db"])
+def test_an_old_backup_brings_nothing_back(site, tmp_path, lost):
+    first, second = site.nodes
+    made = new_key(first)
+    alice = new_person(first, "alice")
+    second.kill()
+    shutil.copytree(state_of(second), tmp_path / "backup")
+    second.start()
+    succeeded(second.client.delete(f"/v1/keys/{made['id']}"))
+    operate(second, "DELETE", "/mesh/users/alice")
+    kept = new_key(second)["key"]
+    second.kill()
+    shutil.rmtree(state_of(second))
+    shutil.copytree(tmp_path / "backup", state_of(second), ignore=shutil.ignore_patterns(f"{lost}*"))
+    second.start()
+    for node in (second, first):
+        assert [status(node, key) for key in (made["key"], alice, kept)] == [401, 401, 200]
+
+
+def test_a_replica_that_was_away_for_a_year(tmp_path):
+    class Lasting(Replicas):
+        certificate_life = datetime.timedelta(seconds=2 * YEAR)
+
+    clock = Clock(tmp_path)
+    with Lasting(tmp_path, 2, clock.environment) as site:
+        first, second = site.nodes
+        new_person(first, "alice")
+        second.kill()
+        operate(first, "DELETE", "/mesh/users/alice")
+        clock.set(YEAR)
+        first.restart()
+        bob = new_person(first, "bob")
+        second.start()
+        site.await_agreement()
+        assert status(second, bob) == 200
+        for node in site.nodes:
+            assert [user["name"] for user in node.read("/mesh/users")["users"]] == ["bob"]
+
+
+def test_nodes_in_use_become_replicas(tmp_path):
+    with Replicas(tmp_path, 0) as site:
+        nodes = [site.add_replica(siteSecretFile=None) for _ in range(2)]
+        keys = [new_person(node, name) for node in nodes for name in ("alice", f"only-{node.settings['node']}")]
+        for node in nodes:
+            node.restart(siteSecretFile=site.settings["siteSecretFile"])
+        for node in nodes:
+            wait_for("all keys work", lambda node=node: {status(node, key) for key in keys} == {200}, SECONDS)
+        await_finding(nodes[0], "alice")
+        refused = nodes[1].client.delete("/mesh/users/alice", headers=OPERATOR).json()["error"]
+        assert refused["code"] == "user_name_ambiguous"
+        one, _ = re.findall(r"(\S+) \(added by", refused["message"])
+        assert nodes[1].command("users", "remove", one).returncode == 0
+        assert sorted(status(nodes[0], key) for key in keys) == [200, 200, 200, 401]
+
+
+def test_a_node_without_the_secret_learns_nothing(site, tmp_path):
+    first = site.nodes[0]
+    strangers = [site.add_replica(siteSecretFile=secret) for secret in (None, write_secret(tmp_path / "other"))]
+    await_finding(first, "gpu/n4 has another site secret")
+    key = new_person(first, "someone-unusual")
+    for stranger in strangers:
+        assert status(stranger, key) == 401
+        assert status(first, new_key(stranger)["key"]) == 401
+        assert not any(b"someone-unusual" in content for content in contents(state_of(stranger)).values())
+    secret = (tmp_path / "site.secret").read_text().strip()
+    assert not any(secret in node.log for node in site.nodes)
+
+
+@pytest.mark.parametrize(
+    ("text", "mode", "words"), [("short", 0o600, "openssl rand -hex 32"), ("a" * 64, 0o644, "chmod"), ("", 0o600, "empty")]
+)
+def test_a_bad_secret_is_refused(tmp_path, text, mode, words):
+    with Replicas(tmp_path, 1) as site:
+        [node] = site.nodes
+        node.kill()
+        (tmp_path / "site.secret").write_text(text)
+        (tmp_path / "site.secret").chmod(mode)
+        for command in (["check"], ["serve", "--config"]):
+            refused = run(*command, node.path)
+            said = refused.stdout + refused.stderr
+            assert refused.returncode != 0 and "site.secret" in said and words in said, said
+
+
+def test_status_names_a_replica_with_other_rules(site):
+    first, second = site.nodes
+    assert "replica" not in first.command("status").stdout
+    second.reload(quotas=[{"name": "few", "requestsPerMinute": 6}], models=[])
+    await_finding(first, "the replica gpu/n2 has other models or rules: model m, quotas")
+
+
+def test_a_replica_says_that_it_stops_and_still_serves(site):
+    first, _ = site.nodes
+    first.process.send_signal(signal.SIGTERM)
+    wait_for("it is not ready", lambda: "about to stop" in first.client.get("/readyz").text, SECONDS)
+    answer = httpx.post(f"{first.api}/v1/chat/completions", json=question("m"), headers=bearer(TOKENS["user"]))
+    assert answer.status_code == 200
+    assert first.process.wait(SECONDS) == 0
+
+
+def test_a_new_replica_fetches_100_000_keys(tmp_path):
+    with Replicas(tmp_path, 0) as site:
+        first = site.add_replica(siteSecretFile=None)
+        key = new_person(first, "alice")
+        stop(first)
+        with contextlib.closing(sqlite3.connect(state_of(first) / "keys.db")) as database, database:
+            [row] = database.execute("SELECT * FROM keys")
+            copies = ((f"{number:012x}", f"{number:064x}", *row[2:]) for number in range(99_999))
+            database.executemany(f"INSERT INTO keys VALUES ({', '.join('?' * len(row))})", copies)
+        first.restart(siteSecretFile=site.settings["siteSecretFile"])
+        second = site.add_replica()
+        assert status(second, key) == 200
+        assert len(second.read("/v1/keys?all=true")["data"]) == 100_000
+        assert "replicasAway" not in json.dumps(operate(second, "DELETE", f"/v1/keys/{row[0]}"))
+        assert status(first, key) == 401
