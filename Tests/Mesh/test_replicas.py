@@ -6,6 +6,7 @@ import datetime
 import json
 import pathlib
 import re
+import secrets
 import shutil
 import signal
 import sqlite3
@@ -389,7 +390,7 @@ def test_a_new_replica_fetches_100_000_keys(tmp_path):
         stop(first)
         with contextlib.closing(sqlite3.connect(state_of(first) / "keys.db")) as database, database:
             [row] = database.execute("SELECT * FROM keys")
-            copies = ((f"{number:012x}", f"{number:064x}", *row[2:]) for number in range(99_999))
+            copies = ((f"{number:012x}", secrets.token_hex(32), *row[2:]) for number in range(99_999))
             database.executemany(f"INSERT INTO keys VALUES ({', '.join('?' * len(row))})", copies)
         first.restart(siteSecretFile=site.settings["siteSecretFile"])
         second = site.add_replica()

@@ -146,8 +146,14 @@ def key_project(cell: Cell) -> None:
     assert wait_for("the request is in the accounts", projects, SECONDS) == ["climate"]
 
 
+def where_it_spends(cell: Cell, user: User) -> User:
+    """Tokens beyond a request's estimate count against the share of the replica that has taken the request."""
+    return user.at(cell.sites.replica) if cell.way.is_at_replica else user
+
+
 def await_spent_quota(cell: Cell, user: User) -> None:
     """A node counts the tokens once the answer is on its way."""
+    user = where_it_spends(cell, user)
     probe = {"model": "home-chat", "messages": [{"role": "user", "content": "Hello."}], "max_tokens": 1}
     wait_for(f"the quota of {user.name} is spent", lambda: user.post(CHAT, probe).status_code == 429, SECONDS)
 
@@ -357,7 +363,7 @@ def token_quota(cell: Cell) -> None:
 
 @rule(ENDS_WITH_REQUEST, NO_TOKENS, CHECKED_BY_REPORTS)
 def token_quota_spent_meanwhile(cell: Cell) -> None:
-    user = cell.new_user()
+    user = where_it_spends(cell, cell.new_user())
 
     def spend() -> None:
         costly = cell.sites.new_text(tokens=USER_QUOTA_TOKENS)

@@ -72,6 +72,7 @@ class Way:
     is_list: bool = False
     #: Whether it only ends or deletes something.
     only_removes: bool = False
+    is_at_replica: bool = False
 
     @property
     def is_site_batch(self) -> bool:
@@ -113,7 +114,7 @@ def at_replica(way: Way) -> Way:
     def use(call: Call) -> Outcome:
         return way.use(dataclasses.replace(call, user=call.user.at(call.sites.replica)))
 
-    return dataclasses.replace(way, name=f"{way.name}, at a replica", use=use)
+    return dataclasses.replace(way, name=f"{way.name}, at a replica", use=use, is_at_replica=True)
 
 
 def reading(name: str, route: str, path: str | None = None, **traits: object) -> Way:
