@@ -207,6 +207,7 @@ def test_stored_work_keeps_its_end_user_over_a_restart(sites):
     blocked = [cell.trial(cell.new_end_user(), held_requests=2) for cell in cells]
     outcomes = {trial: trial.start_held() for trial in charged + blocked}
     sites.restart(HOME)
+    sites.replica.restart()
     for trial in charged:
         assert outcomes[trial].result().is_success, trial.way.name
         await_usage(trial)

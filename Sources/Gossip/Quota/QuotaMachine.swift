@@ -60,7 +60,7 @@ public struct QuotaMachine: Sendable {
             }
             return (nil, account.window)
         }
-        if case .taken = decision { recordUse(key.window, window) }
+        if case .taken = decision { recordUse(key, window) }
         return decision
     }
 
@@ -76,10 +76,10 @@ public struct QuotaMachine: Sendable {
     /// Reports for the limits with any amount taken, lent or borrowed. Unordered.
     public func reports(wall: UInt64) -> [QuotaReport] { accounts.accounts.compactMap { QuotaReport($0, wall: wall) } }
 
-    mutating func recordUse(_ window: QuotaKey.Window, _ number: UInt64) {
-        let last = used[window]
+    mutating func recordUse(_ key: QuotaKey, _ number: UInt64) {
+        let last = used[key.window]
         // Using borrowed quota does not count as using our share.
-        if number > last || last - number > 1, members.owns(window, number) { used[window] = number }
+        if number > last || last - number > 1, members.owns(key, number) { used[key.window] = number }
     }
 
     // MARK: - Accounts
@@ -353,7 +353,7 @@ extension QuotaMachine {
             $0.lend(want.amount, to: requester, of: want.window, next: next, now: wall)
         }
         guard amount > 0 else { return 0 }
-        recordUse(want.key.window, want.window)
+        recordUse(want.key, want.window)
         counters.lent &+= UInt64(amount)
         return amount
     }

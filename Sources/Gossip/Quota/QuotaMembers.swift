@@ -40,6 +40,9 @@ struct QuotaMembers: Sendable {
     private(set) var membershipVersion: UInt64 = 1
     /// Whether all others count us.
     private(set) var isSettled: Bool
+    /// Whether the other replicas counted us before our restart. The site's own limits then need no confirmation, which can take longer than a
+    /// request waits.
+    private var isReturningReplica = false
     /// Windows in which we have no share even when settled. Others may have used it before they knew of us, or we did before a restart.
     private var excluded: [QuotaKey.Window: Set<UInt64>] = [:]
 
@@ -74,15 +77,18 @@ struct QuotaMembers: Sendable {
 
     /// Whether our share of a limit in a window is ours to use.
     func owns(_ key: QuotaKey, _ number: UInt64) -> Bool {
-        (key.site ?? site) == site && owns(key.window, number)
+        guard let keySite = key.site else { return owns(key.window, number) }
+        return keySite == site && (isSettled || isReturningReplica) && !isExcluded(key.window, number)
     }
 
     /// The number of members, including us, that may have used shares in the current windows.
     var counts: QuotaWindows { QuotaWindows(minute: UInt64(minute.count) + 1, day: UInt64(day.count) + 1) }
 
     /// Whether our share of that window is ours to use.
-    func owns(_ window: QuotaKey.Window, _ number: UInt64) -> Bool {
-        isSettled && excluded[window]?.contains(number) != true
+    func owns(_ window: QuotaKey.Window, _ number: UInt64) -> Bool { isSettled && !isExcluded(window, number) }
+
+    private func isExcluded(_ window: QuotaKey.Window, _ number: UInt64) -> Bool {
+        excluded[window]?.contains(number) == true
     }
 
     /// Number of excluded windows above which old ones are pruned. Only those near the current one matter, allowing for clock skew.
@@ -230,6 +236,7 @@ struct QuotaMembers: Sendable {
         minute = byName.values.map(\.hash).sorted()
         day = minute
         isSettled = false
+        isReturningReplica = settings.isReplica && byName.values.allSatisfy { $0.id.site != site || $0.countedUs }
         membershipVersion += 1
     }
 
