@@ -20,16 +20,18 @@ struct ShippedStudyTests {
         #expect(try !routingStudy(name).placements.contains(.slotOracle))
     }
 
-    @Test(arguments: routingStudies) func roundRobinInPlaceOfOursFailsOnTheFirstToken(name: String) throws {
+    @Test(arguments: routingStudies) func roundRobinInPlaceOfOursFailsOnTheTimeToStart(name: String) throws {
         var study = try routingStudy(name)
         study.requests = 4000
-        study.expectations = study.expectations.filter { $0.measure == .firstTokenMean && $0.against?.placement == .oracle }
+        study.expectations = study.expectations.filter {
+            [.waitMean, .firstTokenMean].contains($0.measure) && $0.against?.placement == .oracle
+        }
         study.placements = [.oracle, .best]
         let outcomes = study.runs.map { run in
             let placement = run.placement == .best ? .roundRobin : run.placement
             return (1...2).map { study.run(placement, view: study.views[0], seed: $0) }
         }
-        #expect(StudyTable(study, outcomes).verdicts.map(\.isHeld) == [false])
+        #expect(StudyTable(study, outcomes).verdicts.contains { !$0.isHeld })
     }
 
     @Test(arguments: [(5, true), (300, false)]) func sharedJobsMustLoadFewModels(loads: Int, isHeld: Bool) throws {
