@@ -14,7 +14,8 @@ def test_a_job_ends_only_after_its_dials_and_begins_no_more(tmp_path, monkeypatc
     # Each dial lasts until the job begins to end.
     node = types.SimpleNamespace(open_spare=lambda: finished.append(dialer.stopped.wait()))
     dialer = attach.SpareDialer(node, deliver=lambda _: None)
-    site = types.SimpleNamespace(report=lambda *_: None, is_cut_off=False, relays=[types.SimpleNamespace(dialer=dialer)])
+    relay = types.SimpleNamespace(dialer=dialer)
+    site = types.SimpleNamespace(report=lambda *_: None, is_cut_off=False, relays=[relay])
     job = attach.Job(site, attach.Setup(is_aborted=False, exit_code=0), attach.Log(str(tmp_path / "log")))
     job.supervise = lambda _: dialer.start_dials()
     job.run([], str(tmp_path))

@@ -68,7 +68,9 @@ def await_own_answer(node, name="m"):
 def test_a_job_outlasts_its_owner(tmp_path, pbs, kind, end):  # noqa: F811
     group = "@gpus" if kind == "shared" else "m"
     with site_with_jobs(tmp_path, pbs, kind) as site, concurrent.futures.ThreadPoolExecutor() as users:
-        assert [answer.status_code for answer in users.map(lambda node: node.ask(headers=PATIENT), site.nodes)] == [200] * 2
+        assert [answer.status_code for answer in users.map(lambda node: node.ask(headers=PATIENT), site.nodes)] == [
+            200
+        ] * 2
         for node in site.nodes:
             await_own_answer(node)
         owner = site.owner(group)
@@ -94,7 +96,9 @@ def test_requests_at_a_follower_start_and_keep_the_job(tmp_path, pbs):  # noqa: 
         assert other.ask("sleep 8").status_code == 200
         assert other.ask().status_code == 200
         for node in site.nodes:
-            wait_for("it is released", lambda node=node: node.jobs("ended")[0]["detail"] == "no request for 3 s", SECONDS)
+            wait_for(
+                "it is released", lambda node=node: node.jobs("ended")[0]["detail"] == "no request for 3 s", SECONDS
+            )
         assert submitted(pbs) == 1
 
 

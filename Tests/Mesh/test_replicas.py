@@ -66,7 +66,9 @@ def status(node, token):
 
 
 def await_finding(node, words):
-    wait_for(f"status says: {words}", lambda: words in " ".join(node.command("status", "--wide").stdout.split()), SECONDS)
+    wait_for(
+        f"status says: {words}", lambda: words in " ".join(node.command("status", "--wide").stdout.split()), SECONDS
+    )
 
 
 def state_of(node):
@@ -125,8 +127,11 @@ def test_a_user_has_one_private_cache(site, server):
 def test_a_key_ends_with_its_static_token(site):
     first, second = site.nodes
     key = new_key(first)["key"]
-    second.reload(tokens=[token | {"sha256": "0" * 64} if token["name"] == "user" else token
-                          for token in second.settings["tokens"]])
+    second.reload(
+        tokens=[
+            token | {"sha256": "0" * 64} if token["name"] == "user" else token for token in second.settings["tokens"]
+        ]
+    )
     assert status(second, key) == 401
 
 
@@ -138,7 +143,9 @@ def test_a_user_sees_one_site(site, server):
         assert succeeded(first.client.get(path)) == succeeded(second.client.get(path))
     assert {batch["id"] for batch in first.client.get("/v1/batches").json()["data"]} == {one["id"] for one in tables}
     for node in site.nodes:
-        wait_for("it is added", lambda node=node: node.client.get("/v1/usage").json()["rows"][0]["requests"] == 2, SECONDS)
+        wait_for(
+            "it is added", lambda node=node: node.client.get("/v1/usage").json()["rows"][0]["requests"] == 2, SECONDS
+        )
 
     second.kill()
     for path in ("/v1/files", "/v1/batches", "/v1/keys", "/v1/usage"):
@@ -353,7 +360,8 @@ def test_a_node_without_the_secret_learns_nothing(site, tmp_path):
 
 
 @pytest.mark.parametrize(
-    ("text", "mode", "words"), [("short", 0o600, "openssl rand -hex 32"), ("a" * 64, 0o644, "chmod"), ("", 0o600, "empty")]
+    ("text", "mode", "words"),
+    [("short", 0o600, "openssl rand -hex 32"), ("a" * 64, 0o644, "chmod"), ("", 0o600, "empty")],
 )
 def test_a_bad_secret_is_refused(tmp_path, text, mode, words):
     with Replicas(tmp_path, 1) as site:

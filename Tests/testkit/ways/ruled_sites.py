@@ -360,7 +360,8 @@ class RuledSites(Sites):
             return any(link["exchangedSecondsAgo"] is not None for link in links if link["to"] == f"{GONE}/n1")
 
         wait_for("all models run", lambda: running(home) == offered, SECONDS)
-        wait_for("the replicas meet", lambda: present_replicas(home) and (FAR, "chat") in running(self.replica), SECONDS)
+        wait_for("the replicas meet", lambda: present_replicas(home), SECONDS)
+        wait_for("the replica knows the models", lambda: (FAR, "chat") in running(self.replica), SECONDS)
         # The first handshakes over the link would otherwise compete with all cells.
         wait_for("the link works", lambda: succeeded(self.user("anyone").post("/v1/completions", LINK_PROBE)), SECONDS)
         # Direct submission does not rely on what third nodes say.

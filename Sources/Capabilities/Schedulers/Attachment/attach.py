@@ -690,7 +690,7 @@ class Site:
             self.learn(contact)
 
     def choose_orders(self) -> None:
-        """Replicas that are cut off from each other both give orders. The job stays with the one that it has followed."""
+        """Replicas that are cut off from each other both give orders. The job keeps following the same one."""
         ordering = [link for link in self.links.values() if link.answer and link.answer.orders is not None]
         if self.ordering_link not in ordering:
             self.ordering_link = ordering[0] if ordering else None
