@@ -73,6 +73,7 @@ package final class RecordSync: Sendable {
         }
     }
 
+    @concurrent
     private func reconcile(_ store: any ReplicatedStore) async throws(StorageError) {
         let stored = try await store.versions()
         let logged = try await records.versions(kind: store.recordKind)
@@ -114,7 +115,7 @@ package final class RecordSync: Sendable {
     }
 
     /// Runs `work` after all that was begun earlier.
-    private func inTurn(_ work: @escaping @Sendable () async throws(StorageError) -> Void) async -> Bool {
+    private func inTurn(_ work: @escaping @Sendable @concurrent () async throws(StorageError) -> Void) async -> Bool {
         let turn = state.withLock { state in
             let turn = Task.detached { [earlier = state.lastTurn] in
                 _ = await earlier?.value
@@ -126,8 +127,8 @@ package final class RecordSync: Sendable {
         return await turn.value
     }
 
-    private func succeeds(_ work: () async throws(StorageError) -> Void) async -> Bool {
-        do throws(StorageError) { try await work() } catch {
+    private func succeeds(_ work: @Sendable @concurrent () async throws(StorageError) -> Void) async -> Bool {
+        do throws(StorageError) { try await concurrently(work) } catch {
             log.warnThrottled("replicated records", "what the replicas share cannot be saved: reason=\(error.message)")
             return false
         }

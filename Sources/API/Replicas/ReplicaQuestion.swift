@@ -49,11 +49,12 @@ package struct ReplicaRegistry: Sendable {
 
     /// - Parameter handler: runs off the event loops. It returns nil if it cannot answer, and this node then counts as away.
     package mutating func answer<Request, Answer>(
-        _ question: ReplicaQuestion<Request, Answer>, with handler: @escaping @Sendable (Request, NodeID) async -> Answer?
+        _ question: ReplicaQuestion<Request, Answer>,
+        with handler: @escaping @Sendable @concurrent (Request, NodeID) async -> Answer?
     ) {
         handlers[question.name] = { body, peer in
             guard let request = JSONCoding.decode(Request.self, body) else { return nil }
-            return await handler(request, peer).flatMap(JSONCoding.encode)
+            return await concurrently { await handler(request, peer) }.flatMap(JSONCoding.encode)
         }
     }
 }

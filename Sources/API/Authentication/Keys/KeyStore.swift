@@ -214,7 +214,7 @@ package final class KeyStore: Sendable {
     }
 
     /// Writes to the database in the background.
-    func save(_ body: @escaping @Sendable (KeyDatabase) async throws -> Void) {
+    func save(_ body: @escaping @Sendable @concurrent (KeyDatabase) async throws -> Void) {
         let storage = storage
         let log = log
         Task {

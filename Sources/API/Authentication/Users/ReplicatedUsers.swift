@@ -50,7 +50,9 @@ package struct ReplicatedUsers: ReplicatedStore {
     package var recordKind: String { LocalUser.recordKind }
 
     package func versions() async throws(StorageError) -> [String: Int64] {
-        recordVersions(of: store.all.map(\.id), removed: try await store.removedIDs())
+        let present = store.all.map(\.id)
+        let removed = try await concurrently { () throws(StorageError) in try await store.removedIDs() }
+        return recordVersions(of: present, removed: removed)
     }
 
     package func records(ids: [String]) -> [ReplicatedRecord] {
@@ -74,7 +76,9 @@ package struct ReplicatedUserSecrets: ReplicatedStore {
     package var recordKind: String { UserSecret.recordKind }
 
     package func versions() async throws(StorageError) -> [String: Int64] {
-        recordVersions(of: store.state.withLock { $0.secrets.keys.map(\.hex) }, removed: try await store.endedDigests())
+        let present = store.state.withLock { $0.secrets.keys.map(\.hex) }
+        let ended = try await concurrently { () throws(StorageError) in try await store.endedDigests() }
+        return recordVersions(of: present, removed: ended)
     }
 
     package func records(ids: [String]) -> [ReplicatedRecord] {
@@ -82,7 +86,9 @@ package struct ReplicatedUserSecrets: ReplicatedStore {
         return ids.map { id in SHA256Digest(hex: id).flatMap { secrets[$0] }?.record ?? UserSecret.removal(digest: id) }
     }
 
-    package func apply(_ records: [ReplicatedRecord]) async throws(StorageError) { try await store.applySecrets(records) }
+    package func apply(_ records: [ReplicatedRecord]) async throws(StorageError) {
+        try await concurrently { () throws(StorageError) in try await store.applySecrets(records) }
+    }
 }
 
 /// The versions of things that never change until they are removed.
