@@ -18,9 +18,11 @@ final class MessageRewriter: ResponseRewriter {
     func repeatedBytes(after events: UnsafeRawBufferPointer) -> Int { events.ifLast(stream.bufferedBytes) }
 
     func rewrite(body: [UInt8], status: Int) -> [UInt8] {
-        guard let chat = try? WireJSON.parse(body, limits: .response), let choice = chat["choices"]?.items?.first,
-            let message = choice["message"], message.pairs != nil
-        else { return fail("the server's response is not a chat completion") }
+        let received = (try? WireJSON.parse(body, limits: .response)) ?? .null
+        guard let chat = ContentParts.joined(in: received) else { return fail(ContentParts.unknownPartMessage) }
+        guard let choice = chat["choices"]?.items?.first, let message = choice["message"], message.pairs != nil else {
+            return fail("the server's response is not a chat completion")
+        }
         if MessageStop.isAborted(choice) { return fail("the server aborted its response") }
         var usage = MessageUsage(chat["usage"]) ?? MessageUsage(input: head.promptTokens, output: 0)
         if head.hidesOutput {

@@ -90,11 +90,14 @@ struct MessageStream {
         }
     }
 
-    private mutating func take(chunk: WireValue?) {
-        guard let chunk, chunk.isObject else {
+    private mutating func take(chunk received: WireValue?) {
+        guard let received, received.isObject else {
             return fail(ErrorBody(status: 502, message: "the server sent an event that is not a JSON object"))
         }
-        if let error = ErrorBody(event: chunk) { return fail(error) }
+        if let error = ErrorBody(event: received) { return fail(error) }
+        guard let chunk = ContentParts.joined(in: received) else {
+            return fail(ErrorBody(status: 502, message: ContentParts.unknownPartMessage))
+        }
         if let reported = MessageUsage(chunk["usage"]) { usage = reported }
         begin(of: chunk)
         guard let choice = chunk["choices"]?.items?.first(where: { $0["index"]?.integer ?? 0 == 0 }) else { return }

@@ -31,7 +31,8 @@ struct ResponseAssembler {
 
     /// Consumes one chunk of a chat completion, or a complete one.
     mutating func take(_ chunk: WireValue) {
-        if model == nil { model = chunk["model"]?.text }
+        // Azure's first chunk has an empty name.
+        if model?.isEmpty ?? true { model = chunk["model"]?.text }
         begin()
         if let reported = chunk["usage"], reported.isObject { usage = ResponseFrame.usage(reported) }
         // Use the first choice. Only a stray field could have requested several.

@@ -11,6 +11,7 @@ final class ResponsesRewriter: ResponseRewriter {
     private var reader = ChunkReader()
     /// Whether the stream has ended; further input is ignored.
     private var hasEnded = false
+    private(set) var fault: String?
 
     /// - Parameters:
     ///   - tools: The request's tools, by the names that the model sees.
@@ -42,10 +43,7 @@ final class ResponsesRewriter: ResponseRewriter {
                 continue
             }
             event.withData(take)
-            if streamAssembler.bytes > maxBytes, !hasEnded {
-                hasEnded = true
-                _ = streamAssembler.fail("the response is larger than \(maxBytes) bytes")
-            }
+            if streamAssembler.bytes > maxBytes, !hasEnded { failStream("the response is larger than \(maxBytes) bytes") }
             if output.isEmpty { output = streamAssembler.events.take() } else { output += streamAssembler.events.take() }
         }
     }
@@ -62,13 +60,10 @@ final class ResponsesRewriter: ResponseRewriter {
         }
     }
 
-    private func take(chunk: WireValue?) {
-        guard let chunk else {
-            // Without this event's text, the response would look complete but have a gap.
-            hasEnded = true
-            _ = streamAssembler.fail("the server sent an event that is not JSON")
-            return
-        }
+    private func take(chunk received: WireValue?) {
+        // Without this event's text, the response would look complete but have a gap.
+        guard let received else { return failStream("the server sent an event that is not JSON") }
+        guard let chunk = ContentParts.joined(in: received) else { return failStream(ContentParts.unknownPartMessage) }
         guard let error = ErrorBody(event: chunk) else { return streamAssembler.take(chunk) }
         hasEnded = true
         let code = error.clientCode(overflowPhrases: frame.turn.overflowPhrases)
@@ -77,16 +72,25 @@ final class ResponsesRewriter: ResponseRewriter {
             reason: StreamErrorCode.of(status: error.status))
     }
 
+    private func failStream(_ message: String) {
+        hasEnded = true
+        _ = streamAssembler.fail(message)
+    }
+
     func rewrite(body: [UInt8], status: Int) -> [UInt8] {
-        guard let completion = try? WireJSON.parse(body, limits: .response), completion["choices"]?.items?.isEmpty == false
-        else {
-            let error = WireValue.members([
-                "code": .string("server_error"), "message": .string("the server's response is not a chat completion"),
-            ])
-            return frame.object(.failed, model: nil, error: error).json
+        let received = (try? WireJSON.parse(body, limits: .response)) ?? .null
+        guard let completion = ContentParts.joined(in: received) else { return fail(ContentParts.unknownPartMessage) }
+        guard completion["choices"]?.items?.isEmpty == false else {
+            return fail("the server's response is not a chat completion")
         }
         var assembler = ResponseAssembler(frame, tools: tools, isStream: false)
         assembler.take(completion)
         return assembler.finish(now: now).json
+    }
+
+    private func fail(_ message: String) -> [UInt8] {
+        fault = message
+        let error = WireValue.members(["code": .string("server_error"), "message": .string(message)])
+        return frame.object(.failed, model: nil, error: error).json
     }
 }
