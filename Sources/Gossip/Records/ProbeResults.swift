@@ -5,7 +5,7 @@ public enum ProbeCheck: String, CaseIterable, Codable, Sendable {
 
 /// A plain fault in a server's answers. A catalog has only these codes, so that no text of a peer reaches an operator.
 public enum ProbeFault: String, CaseIterable, Codable, Sendable {
-    case markersInText, reasoningInText, noToolParser, callAsText, toolResultRejected, schemaIgnored
+    case markersInText, reasoningInText, noToolParser, callAsText, callLost, toolResultRejected, schemaIgnored
     /// The servers of one pool count the same conversation differently.
     case serversDiffer
 }

@@ -41,7 +41,7 @@ extension LocalRunner {
     ) async -> Attempt {
         let seconds = state.choice.secondsToFinish(request.needs, at: model.gate.load.sample())
         var wanted = ServerPool.Request(
-            for: model, prompt: request.prompt, answerTokens: request.needs.answerTokens, seconds: seconds)
+            for: model, prompt: request.prompt, needs: request.needs, seconds: seconds)
         wanted.priority = request.priority
         let patience = min(request.deadline, request.loop.now &+ state.timeouts.start)
         var visit = Visit()

@@ -226,6 +226,8 @@ extension MeshPort {
         request.locate(scan)
         request.isStream = scan.stream
         request.needs.promptTokens = scan.estimatedPromptTokens
+        if scan.hasTools { request.needs.capabilities.insert(.tools) }
+        if scan.wantsStructuredOutput { request.needs.capabilities.insert(.structuredOutput) }
         if let routes = state.view.routes[model.id] { state.indexPrompt(of: request, scan, at: routes) }
         // A continuation's prompt is not charged here, so check the body instead of trusting the peer's header alone.
         request.attempt.isContinuation = request.attempt.isContinuation && ResumePlan.isContinuation(bytes)

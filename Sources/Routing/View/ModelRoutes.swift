@@ -70,7 +70,7 @@ public final class ModelRoutes: Sendable {
     /// What a prompt would meet in the local model's pool. Nil if there is no pool or no prompt.
     func poolOutlook(for prompt: PromptPrefixes?, _ needs: RequestNeeds, now: UInt64) -> Outlook? {
         guard let prompt, let local, let pool = local.pool else { return nil }
-        let request = ServerPool.Request(for: local, prompt: prompt, answerTokens: needs.answerTokens, seconds: 0)
+        let request = ServerPool.Request(for: local, prompt: prompt, needs: needs, seconds: 0)
         return pool.outlook(for: request, now: now)
     }
 

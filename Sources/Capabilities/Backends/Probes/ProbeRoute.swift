@@ -44,7 +44,11 @@ extension BackendsCapability {
         audit.record(.operator, actor: call.actor, subject: "model \(model.id)", detail: "probe")
         let servers = model.backend.servers
         for server in servers where server.obstacle(toProbing: model) == nil {
-            server.knowledge.amendFacts(of: model.upstreamModel) { $0.probe.request() }
+            server.knowledge.amendFacts(of: model.upstreamModel) { facts in
+                // The server may have been replaced between two polls.
+                facts.abilities = nil
+                facts.probe.request()
+            }
             _ = server.checks.request()
         }
         let loop = call.worker.loop

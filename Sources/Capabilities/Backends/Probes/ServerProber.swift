@@ -55,7 +55,7 @@ final class ServerProber: Sendable {
         }
         hasQueueAtServer.store(report.load.waiting ?? 0 > 0, ordering: .relaxed)
         for (name, entries) in Dictionary(grouping: models, by: \.upstreamModel) {
-            let observed = report.observation(of: name)
+            let observed = observation(of: name, in: report)
             let model = entries[0]
             let obstacle = entries.lazy.compactMap { Self.obstacle(to: $0.variant, observed) }.first
             server.knowledge.amendFacts(of: name) { $0.probe.obstacle = obstacle }
@@ -65,6 +65,13 @@ final class ServerProber: Sendable {
             guard begin(name, mayRepeat: mayRepeat) else { continue }
             worker.spawn { await self.probe(model, observed, rules, on: $0) }
         }
+    }
+
+    private func observation(of name: String, in report: ServerReading) -> Observation {
+        var observed = report.observation(of: name)
+        // An operator may have asked for a probe since this poll began.
+        if server.knowledge.facts(of: name)?.abilities == nil { observed.abilities.forget(.tools) }
+        return observed
     }
 
     private static func obstacle(to variant: Variant, _ observed: Observation) -> String? {
@@ -105,7 +112,7 @@ final class ServerProber: Sendable {
         let outcome: Result<ProbeResults, ModelProbe.Failure>
         do throws(ModelProbe.Failure) {
             var results = try await probe.run()
-            let weights = ProbeResults.plainName(of: observed.weights ?? name)
+            let weights = Self.nameOfWeights(of: model, observed)
             results.weights = String(Digest.hex(Digest.sha256(Array(weights.utf8))).prefix(ProbeResults.weightsDigits))
             for fault in results.faults {
                 server.report(
@@ -118,6 +125,14 @@ final class ServerProber: Sendable {
         server.knowledge.isBeingProbed.store(false, ordering: .relaxed)
         // The next poll publishes the results.
         if case .success = outcome { _ = server.checks.request() }
+    }
+
+    /// A folder's name counts only if it resembles the model's: KServe mounts every model at `/mnt/models`.
+    private static func nameOfWeights(of model: LocalModel, _ observed: Observation) -> String {
+        let weights = ProbeResults.plainName(of: observed.weights ?? model.upstreamModel)
+        let name = ProbeResults.plainName(of: model.upstreamModel)
+        let isTelling = observed.repository != nil || weights.contains(name) || name.contains(weights)
+        return isTelling ? weights : name
     }
 
     /// Returns false if there was no room in time, or the model can no longer be probed.

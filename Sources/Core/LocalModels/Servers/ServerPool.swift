@@ -45,7 +45,13 @@ package final class ServerPool: Sendable {
         fileprivate var isUsable: Bool { isOpen && state == .running }
         fileprivate var isTrusted: Bool { isUsable && !isEjected }
 
+        package var probeFaults: [ProbeFault] { observation.probe?.faults ?? [] }
+
         fileprivate func has(adapter: String?) -> Bool { adapter.map(observation.adapters.contains) ?? true }
+
+        fileprivate func hasFailedProbe(of capabilities: Capabilities) -> Bool {
+            !capabilities.isEmpty && probeFaults.contains { !$0.capability.isDisjoint(with: capabilities) }
+        }
     }
 
     /// When a server's job ends.
@@ -246,16 +252,19 @@ package final class ServerPool: Sendable {
         let answerTokens: Int
         /// The name of the LoRA adapter that it is for.
         let adapter: String?
+        /// What it needs that some servers may do badly.
+        let capabilities: Capabilities
         /// How long the request may take.
         var seconds: Double
         /// Whether it may wait for a full server that has its prompt cached.
         package var mayWait = true
         package var priority = Priority.interactive
 
-        package init(for model: LocalModel, prompt: PromptPrefixes?, answerTokens: Int, seconds: Double) {
+        package init(for model: LocalModel, prompt: PromptPrefixes?, needs: borrowing RequestNeeds, seconds: Double) {
             adapter = model.isAdapter ? model.upstreamModel : nil
             self.prompt = prompt
-            self.answerTokens = answerTokens
+            answerTokens = needs.answerTokens
+            capabilities = needs.capabilities.intersection(ProbeResults.avoidedInPools)
             self.seconds = seconds
         }
 
@@ -295,7 +304,7 @@ package final class ServerPool: Sendable {
             // A request that has failed already has no time for experiments.
             let tested = state.members.lastIndex {
                 tried.isEmpty && $0.ejection.isTestDue(now: now) && $0.isUsable && $0.has(adapter: request.adapter)
-                    && $0.end?.outlasts(request.seconds, now: now) ?? true
+                    && !$0.hasFailedProbe(of: request.capabilities) && $0.end?.outlasts(request.seconds, now: now) ?? true
             }
             let chosen = tested ?? choice.member
             state.members[chosen].running += 1
@@ -323,13 +332,20 @@ package final class ServerPool: Sendable {
     private func options(among members: [Member], for request: Request, excluding tried: [InferenceServer], now: UInt64)
         -> [ServerChoice.Option]
     {
-        let ignoresEjections = !members.contains { $0.isTrusted && $0.has(adapter: request.adapter) }
+        let needed = request.capabilities
+        let hasSoundServer =
+            !needed.isEmpty
+            && members.contains { $0.isUsable && $0.has(adapter: request.adapter) && !$0.hasFailedProbe(of: needed) }
+        func suits(_ member: Member) -> Bool {
+            member.has(adapter: request.adapter) && !(hasSoundServer && member.hasFailedProbe(of: needed))
+        }
+        let ignoresEjections = !members.contains { $0.isTrusted && suits($0) }
         // A server whose limit was not measured yet is presumably like the others.
         let typical = members.reduce(Int.max) { min($0, $1.measuredSlots ?? .max) }
         var options: [ServerChoice.Option] = []
         options.reserveCapacity(members.count)
         for (index, member) in members.enumerated() where ignoresEjections ? member.isUsable : member.isTrusted {
-            guard member.has(adapter: request.adapter), member.end?.outlasts(request.seconds, now: now) ?? true,
+            guard suits(member), member.end?.outlasts(request.seconds, now: now) ?? true,
                 !tried.contains(where: { $0 === member.server })
             else { continue }
             let slots = slots(of: member)

@@ -64,9 +64,13 @@ package struct Abilities: Sendable, Equatable {
     /// - Parameter showsCapability: nil if unknown.
     package mutating func record(_ capability: Capabilities, _ showsCapability: Bool?) {
         guard let showsCapability else { return }
+        forget(capability)
+        if showsCapability { has.formUnion(capability) } else { lacks.formUnion(capability) }
+    }
+
+    package mutating func forget(_ capability: Capabilities) {
         has.subtract(capability)
         lacks.subtract(capability)
-        if showsCapability { has.formUnion(capability) } else { lacks.formUnion(capability) }
     }
 
     package mutating func add(_ other: Abilities) {

@@ -49,11 +49,11 @@ package struct ModelProbe {
         _ = try await ask(.turns)
         if offered.contains(.tools) { try await checkTools() }
         if offered.contains(.structuredOutput) { try await check(.schema, by: .schema, \.schema) }
-        // A server that answers everything with nonsense proves nothing by doing so for a schema.
+        // A server that answers everything with nonsense proves nothing by doing so for a schema or a tool.
         let makesSense =
             first.mentions(ProbeQuestion.topics[0].capital) || results.passed.contains(.toolCall)
             || results.faults.contains(.callAsText)
-        if !makesSense { results.faults.removeAll { $0 == .schemaIgnored } }
+        if !makesSense { results.faults.removeAll { $0 == .schemaIgnored || $0 == .callLost } }
         return results
     }
 

@@ -56,7 +56,13 @@ struct ProbeAnswer {
     var toolCall: Evidence {
         if choice?["message"]?["tool_calls"]?.items?.isEmpty == false { return .passed }
         if ErrorWords.all.lacksToolParser(errorMessage) { return .failed(.noToolParser) }
+        if hasStopped, isBlank { return .failed(.callLost) }
         return hasStopped && hasCallAsText ? .failed(.callAsText) : .unknown
+    }
+
+    private var isBlank: Bool {
+        let hasParts = choice?["message"]?["content"]?.items?.isEmpty == false
+        return !hasParts && text.allSatisfy(\.isWhitespace)
     }
 
     /// Whether the text is a well-formed call. No parser could read a broken one.

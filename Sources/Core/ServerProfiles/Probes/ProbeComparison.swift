@@ -1,4 +1,5 @@
 import Gossip
+import Selection
 
 extension ProbeConversation {
     /// Whether all kinds of server make the same prompt of it with the same template. Each writes the JSON of tools in its own way.
@@ -6,14 +7,21 @@ extension ProbeConversation {
 }
 
 extension ProbeResults {
-    /// What holds for a pool, in which any server may get a request. Nil if none has answered a probe.
+    /// A pool keeps requests for these from its servers that have failed a probe of them.
+    package static let avoidedInPools: Capabilities = [.tools, .structuredOutput]
+
+    /// What holds for a pool. Nil if none of its servers has answered a probe.
     package init?(ofPool servers: [Observation]) {
         let probed = servers.filter { $0.probe != nil }
         let all = probed.compactMap(\.probe)
         guard let first = all.first else { return nil }
         self = first
         passed = passed.filter { check in all.allSatisfy { $0.passed.contains(check) } }
-        faults = ProbeFault.allCases.filter { fault in all.contains { $0.faults.contains(fault) } }
+        let failed = all.map { Capabilities($0.faults.map(\.capability)) }
+        let workingSomewhere = Capabilities(failed.map(Self.avoidedInPools.subtracting))
+        faults = ProbeFault.allCases.filter { fault in
+            fault.capability.isDisjoint(with: workingSomewhere) && all.contains { $0.faults.contains(fault) }
+        }
         let hasOneEngine = Set(probed.map { [$0.engine, $0.engineVersion] }).count == 1
         let differing = ProbeConversation.allCases.filter { conversation in
             Set(all.compactMap { $0.promptTokens[conversation.rawValue] }).count > 1

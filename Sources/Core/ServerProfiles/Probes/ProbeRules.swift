@@ -26,7 +26,7 @@ package struct ProbeRules: Sendable {
         let options =
             switch fault {
             case .markersInText, .toolResultRejected, .serversDiffer: rules.template
-            case .noToolParser, .callAsText: rules.tools
+            case .noToolParser, .callAsText, .callLost: rules.tools
             case .reasoningInText: rules.reasoning
             case .schemaIgnored: rules.schema
             }
@@ -42,6 +42,7 @@ extension ProbeFault {
         case .reasoningInText: "reasoning arrives as part of the answer"
         case .noToolParser: "its server has no parser for tool calls"
         case .callAsText: "tool calls arrive as text"
+        case .callLost: "tool calls get lost: the answer has neither a call nor text"
         case .toolResultRejected: "its server rejects the result of a tool call"
         case .schemaIgnored: "answers do not follow their JSON schema"
         case .serversDiffer: "its servers seem to have different chat templates"
@@ -53,7 +54,7 @@ extension ProbeFault {
         switch self {
         case .markersInText: .cleanEnd
         case .reasoningInText: .reasoning
-        case .noToolParser, .callAsText: .toolCall
+        case .noToolParser, .callAsText, .callLost: .toolCall
         case .toolResultRejected: .toolResult
         case .schemaIgnored: .schema
         case .serversDiffer: nil

@@ -4,7 +4,7 @@ extension ProbeFault {
     /// What does not work because of it.
     package var capability: Capabilities {
         switch self {
-        case .noToolParser, .callAsText, .toolResultRejected: .tools
+        case .noToolParser, .callAsText, .callLost, .toolResultRejected: .tools
         case .schemaIgnored: .structuredOutput
         case .reasoningInText: .reasoning
         case .markersInText, .serversDiffer: []
