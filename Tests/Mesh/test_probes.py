@@ -82,6 +82,7 @@ def test_a_sound_server_is_asked_once_after_each_start(tmp_path, server):
     ("habit", "need", "option"),
     [
         ({"call": CALL_AS_TEXT}, TOOLS, "--tool-call-parser"),
+        ({"call": " "}, TOOLS, "--tool-call-parser"),
         ({"schema": "Yes."}, SCHEMA, "--structured-outputs-config"),
         ({"plain": "<think>Hm.</think>Paris"}, {"reasoning_effort": "low"}, "--reasoning-parser"),
     ],
@@ -128,12 +129,41 @@ def test_one_model_under_two_names_is_found(tmp_path, server):
         assert "chat at a" in finding["what"] and "helper at b" in finding["what"] and "other" not in finding["what"]
 
 
-def test_a_pool_has_the_faults_of_each_server(tmp_path, server):
-    urls = [server().url, server(extra_tokens=2, call=CALL_AS_TEXT).url]
-    model = {"id": "m", "backend": {"kind": "openai", "urls": urls, "upstreamModel": NAME}}
-    with lone_node(tmp_path, models=[model]) as node:
-        wait_for("both faults", lambda: len(findings(node)) == 2, SECONDS)
-        assert node.offer()["probe"]["faults"] == ["callAsText", "serversDiffer"]
+def test_models_in_folders_of_one_name_are_not_taken_for_one(tmp_path, server):
+    models = []
+    for name in ("small", "large"):
+        mounted = server()
+        mounted.cards[0] |= {"id": name, "root": "/mnt/models"}
+        models.append([{"id": name, "backend": {"kind": "openai", "url": mounted.url}}])
+    with probed(tmp_path, *models, []) as sites:
+        assert not findings(sites.a)
+
+
+@pytest.mark.parametrize(("habit", "need"), [({"call": CALL_AS_TEXT}, TOOLS), ({"schema": "Yes."}, SCHEMA)])
+def test_a_pool_avoids_the_server_that_has_failed(tmp_path, server, habit, need):
+    faulty, sound = server(extra_tokens=2, **habit), server()
+    model = {"id": "m", "backend": {"kind": "openai", "urls": [faulty.url, sound.url], "upstreamModel": NAME}}
+    with probed(tmp_path, [model], [], []) as sites:
+        wait_for("both are probed", lambda: sites.a.offer()["probe"]["faults"] == ["serversDiffer"], SECONDS)
+        assert not sites.a.offer()["withdrawn"]
+        assert any(str(faulty.port) in finding["what"] for finding in findings(sites.a))
+        for number in range(10):
+            for node in (sites.a, sites.b):
+                node.ask(f"Question {number}", **need).raise_for_status()
+        assert not faulty.generated
+        sound.is_ready = False
+        wait_for("the pool lacks it", lambda: sites.a.offer()["withdrawn"], SECONDS)
+        assert sites.a.ask(**need).status_code == 200
+
+
+def test_the_command_asks_a_server_that_had_no_parser_again(tmp_path, server):
+    replaced = server()
+    replaced.has_parser = False
+    with lone_node(tmp_path, models=[entry(replaced)], health={**HEALTH, "probe": False}) as node:
+        node.await_state("running")
+        assert node.ask(**TOOLS).status_code == 400
+        replaced.has_parser = True
+        assert "ok      tool call" in node.run("probe", "m")
 
 
 def test_what_could_cost_money_or_a_load_is_never_probed(tmp_path, server):

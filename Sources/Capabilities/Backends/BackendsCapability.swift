@@ -111,6 +111,9 @@ package final class BackendsCapability: Capability {
             }
             for problem in self.outdatedFunctions?.problems ?? [] { health.add(problem) }
         }
+        registry.problems.append {
+            ServerProblems(models: self.meshState.localModels.filter { !$0.isAdapter }, node: self.meshState.me.node).all
+        }
         registry.readinessChecks.append {
             let remaining = self.unprobed.withLock { $0.count }
             return remaining > 0 ? "\(remaining) inference servers have not been probed yet" : nil

@@ -50,8 +50,30 @@ public enum SecretText {
 }
 
 extension String {
+    package func hiding(key: String) -> String { String(decoding: Array(utf8).hiding(key: key), as: UTF8.self) }
+}
+
+extension [UInt8] {
     /// Shorter keys are placeholders such as `none`, which may be ordinary words of the text.
     private static let minHiddenKeyLength = 8
 
-    package func hiding(key: String) -> String { key.count < Self.minHiddenKeyLength ? self : replacing(key, with: "[key]") }
+    /// The text with `[key]` in place of a key, also where that is escaped for JSON or for a URL.
+    package func hiding(key: String) -> [UInt8] {
+        guard key.count >= Self.minHiddenKeyLength else { return self }
+        let inJSON = jsonEscaped(key)
+        let inURL = key.replacing("+", with: "%2B").replacing("/", with: "%2F").replacing("=", with: "%3D")
+        let spellings: Set = [key, inJSON, inJSON.replacing("/", with: "\\/"), inURL]
+        return spellings.reduce(self) { $0.hiding(bytes: Array($1.utf8)) }
+    }
+
+    private func hiding(bytes secret: [UInt8]) -> [UInt8] {
+        var hidden: [UInt8] = []
+        var copied = 0
+        for start in indices where start >= copied && self[start] == secret[0] && self[start...].starts(with: secret) {
+            hidden += self[copied..<start]
+            hidden += "[key]".utf8
+            copied = start + secret.count
+        }
+        return copied == 0 ? self : hidden + self[copied...]
+    }
 }

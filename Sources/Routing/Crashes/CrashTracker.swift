@@ -76,7 +76,7 @@ final class CrashTracker: Sendable {
         -> Attempt
     {
         switch attempt {
-        case .failed(var failure) where failure.kind == .unreachable && !failure.isUnreached:
+        case .failed(var failure) where failure.kind == .unreachable && !failure.isUnreached && !failure.isAccountRefused:
             guard let isDown = await reviewRun(of: request, at: server, of: model) else { return attempt }
             if request.history.crashes.isProven { return .failed(.crashedServers(request.history.crashes)) }
             failure.isServerDown = isDown

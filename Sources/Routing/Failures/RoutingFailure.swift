@@ -52,6 +52,8 @@ public struct RoutingFailure: Error, Sendable {
         var isUnreached = false
         /// Whether the server that failed the request was down afterwards; nil if nobody has checked.
         var isServerDown: Bool?
+        /// Whether the server refuses the site's account there, so that it has done no work.
+        var isAccountRefused = false
         /// Whether the candidate reported that the model is not running, so that our view of it is stale.
         var isStale = false
         /// Whether every candidate has refused the request for lack of room.

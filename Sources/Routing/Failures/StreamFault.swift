@@ -69,6 +69,18 @@ extension StreamFault {
         guard let data = event.data, event.bytes.contains(text: "\"error\""),
             let (type, error) = event.isSplit ? event.text.withUnsafeBytes(Self.error) : Self.error(in: data)
         else { return nil }
+        self.init(type: type, error: error)
+    }
+
+    /// Parses the error that a whole response has although its status is 200. Nil if it has none.
+    init?(body: UnsafeRawBufferPointer) {
+        guard body.contains(text: "\"error\""), let (_, error) = Self.error(in: body) else { return nil }
+        let isEmpty = error.text?.isEmpty ?? error.pairs?.isEmpty ?? true
+        if isEmpty { return nil }
+        self.init(type: nil, error: error)
+    }
+
+    private init(type: String?, error: WireValue) {
         let status = Self.status(of: error)
         let isFromNode = error["type"]?.text == "mesh_stream_interrupted"
         let ownCode = error["reason"]?.text ?? (isFromNode ? error["code"]?.text ?? "upstream_lost" : nil)
@@ -86,6 +98,14 @@ extension StreamFault {
         } else if isFromNode {
             endsStreamIn = type == "error" ? [.anthropic] : [.openAI, .first]
         }
+    }
+
+    /// The fault without the key of its server. An event that quotes the key is written anew.
+    func hiding(_ credential: Credential?) -> StreamFault {
+        guard let hiddenBody = credential?.hidingKey(in: body), hiddenBody != body else { return self }
+        var hidden = hiddenBody.withUnsafeBytes { StreamFault(body: $0) } ?? .aborted
+        hidden.endsStreamIn = []
+        return hidden
     }
 
     /// An event's type and error. Only that is parsed, because a failed response repeats all its output.

@@ -131,6 +131,8 @@ struct Verdict: Equatable {
         case .overloaded, .unsupported, .userBlocked, .overQuota, .quotaSpent,
             _ where failure.kind.isPolicy || circumstances.isBlocked:
             return Verdict(next: .tryAnother, exclusion: .rejected, reply: .failure)
+        case _ where failure.isAccountRefused:
+            return Verdict(next: .tryAnother, blame: .candidate, exclusion: .failed, reply: .failure)
         case _ where failure.isUnreached:
             return Verdict(next: .tryAnother, blame: .candidate, exclusion: .unreached, reply: .failure)
         default:

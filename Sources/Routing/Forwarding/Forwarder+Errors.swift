@@ -118,25 +118,39 @@ extension Forwarder {
             server.rateLimits.record(waitSeconds: seconds, for: model.upstreamModel, now: request.loop.now)
         }
         if status == 401, let credential = server.credential {
-            let body = await drain(connection, limit: RelayLimits.maxErrorBytes)
+            let body = await readError(connection, of: server)
             if mayRetry, await credential.renew(refused: authorization) { return .retry }
             guard let gateway = server.gateway else {
-                let message = "the server of site \(state.me.site) refuses the site's own key"
-                server.report("\(message): \(ErrorBody(status: 401, body: body).message.prefix(300))")
-                return .ended(.failed(RoutingFailure(.unreachable, status: 502, message)))
+                return .ended(.failed(record(.key, ServerError(status: status, body: body), at: server)))
             }
             return await handleGatewayError(
                 ErrorBody(status: status, body: body), of: gateway, nil, server, request, fields: fields)
         }
         guard let gateway = server.gateway else { return .relay }
         let seconds = connection.statedRetrySeconds()
-        let body = await drain(connection, limit: RelayLimits.maxErrorBytes)
+        let body = await readError(connection, of: server)
         if let refusal = CertificateRefusal(status: status, body: body) {
             let message = "the \(gateway.name) of site \(state.me.site) \(refusal.description)"
             return .ended(.failed(RoutingFailure(.unreachable, status: 502, message)))
         }
         return await handleGatewayError(
             ErrorBody(status: status, body: body), of: gateway, seconds, server, request, fields: fields)
+    }
+
+    private func readError(_ connection: HTTPClientConnection, of server: InferenceServer) async -> [UInt8] {
+        let body = await drain(connection, limit: RelayLimits.maxErrorBytes)
+        return server.credential?.hidingKey(in: body) ?? body
+    }
+
+    /// Tells the operators that a server refuses the site's account. Its words are for them alone.
+    private func record(_ refusal: AccountRefusal, _ error: ServerError, at server: InferenceServer) -> RoutingFailure {
+        let message = "the server of site \(state.me.site) \(refusal.symptom)"
+        server.report("\(message): \(ErrorBody(status: error.status, body: error.body).message.prefix(300))")
+        server.accountRefusal = refusal
+        var failure = RoutingFailure(.unreachable, status: 502, message)
+        failure.isAccountRefused = true
+        failure.isServerDown = true
+        return failure
     }
 
     private func handleGatewayError(
@@ -164,6 +178,11 @@ extension Forwarder {
     func failure(after error: ServerError, of server: InferenceServer?, _ request: InferenceRequest, site: String) async
         -> RoutingFailure?
     {
+        if let server, server.hasAccount, request.route != .tasks,
+            let refusal = AccountRefusal(status: error.status, body: error.body)
+        {
+            return record(refusal, error, at: server)
+        }
         let cause = request.route == .tasks ? error.causeOfTask : error.cause
         if let model = request.attempt.model {
             switch cause {

@@ -233,7 +233,9 @@ final class Forwarder: Sendable {
         let now = connection.stream.now
         switch call.destination {
         case .peer(let peer, _): if applyLoadReport(connection, peer.load, now: now) { call.isLoadReported = status < 300 }
-        case .server(let server, _): server.didRespond()
+        case .server(let server, _):
+            server.didRespond()
+            if status == 200, server.accountRefusal != nil { server.accountRefusal = nil }
         }
         if status == 200 { wait.recordNonStreamedResponse(now: now) }
         // A stream may last for minutes, so free the request's send buffer.

@@ -29,7 +29,9 @@ extension Relay {
                 return failed(cut)
             }
         }
-        if error.body.count >= limit { error.shorten() }
+        let isCut = error.body.count >= limit
+        if let credential = server?.credential { error.body = credential.hidingKey(in: error.body) }
+        if isCut { error.shorten() }
         if server != nil, let refusal = CertificateRefusal(status: error.status, body: error.body) {
             error.blameSite(site, for: refusal)
         }
@@ -114,9 +116,21 @@ extension Relay {
         return before.tokens == 0 && (awaitsText || before.otherData == 0) ? found.fault : nil
     }
 
-    /// Handles a fault at the beginning of a stream like an error response.
+    /// Whether a whole response with status 200 is an error. Gateways send their head before the model has answered.
     @inline(never)
-    private func reject(_ fault: StreamFault, _ decorate: (any ResponseSink) -> Void) async -> Attempt {
+    func hasError(in body: UnsafeRawBufferPointer) -> Bool {
+        source.status == 200 && request.route != .tasks && StreamFault(body: body) != nil
+    }
+
+    @inline(never)
+    func rejectError(in body: UnsafeRawBufferPointer, _ decorate: (any ResponseSink) -> Void) async -> Attempt {
+        await reject(StreamFault(body: body) ?? .aborted, decorate)
+    }
+
+    /// Handles a fault at the beginning of a stream, or in a whole response, like an error response.
+    @inline(never)
+    private func reject(_ reported: StreamFault, _ decorate: (any ResponseSink) -> Void) async -> Attempt {
+        let fault = reported.hiding(server?.credential)
         request.inFlight.scratch.removeAll()
         retract()
         await adoptHistory(of: fault)
@@ -175,7 +189,8 @@ extension Relay {
 
     /// Ends a stream at a fault that it has reported itself.
     @inline(never)
-    func interrupt(_ stream: EventCutter, at fault: StreamFault) async -> Attempt {
+    func interrupt(_ stream: EventCutter, at reported: StreamFault) async -> Attempt {
+        let fault = reported.hiding(server?.credential)
         await adoptHistory(of: fault)
         let broken = StreamBreak(fault, site: site)
         guard fault.endsStreamIn.contains(dialect) else { return await interrupt(stream, broken) }

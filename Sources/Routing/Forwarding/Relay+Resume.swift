@@ -1,3 +1,4 @@
+import LocalModels
 import Selection
 import Transport
 
@@ -24,7 +25,7 @@ extension Relay {
                 if partial.hasText { source.didReceiveText() }
                 if partial.isFinished { source.didReceiveLastChunk() }
                 do throws(TransportError) { try await send(partial) } catch { return .clientGone }
-                if let fault {
+                if let fault = fault?.hiding(server?.credential) {
                     await adoptHistory(of: fault)
                     return streamBroke(partial, StreamBreak(fault, site: site))
                 }

@@ -38,8 +38,9 @@ struct Relay<Source: ResponseSource>: ~Copyable {
             startResponse(isStream: isStream, decorate)
             guard isStream else {
                 guard let body = source.takeCompleteBody(limit: RelayLimits.maxBufferedBodyBytes) else {
-                    return await relayBody()
+                    return await relayBody(decorate)
                 }
+                if hasError(in: body) { return await rejectError(in: body, decorate) }
                 if let failure = endHead(before: body) { return failure }
                 let progress = request.sink.finishNow(body: body)
                 return progress == .done ? .answered : await finish(after: progress == .declined ? body : nil)
@@ -75,7 +76,7 @@ struct Relay<Source: ResponseSource>: ~Copyable {
 
     /// Buffers a small response and sends it with its head in one write. A large one, and audio, is forwarded as it arrives.
     @inline(never)
-    private func relayBody() async -> Attempt {
+    private func relayBody(_ decorate: (any ResponseSink) -> Void) async -> Attempt {
         let announced = source.announcedLength
         request.inFlight.scratch.removeAll()
         let limit = request.route == .speech ? 0 : RelayLimits.maxBufferedBodyBytes
@@ -98,6 +99,9 @@ struct Relay<Source: ResponseSource>: ~Copyable {
                 request.inFlight.scratch.removeAll()
                 request.sink.retractResponse()
                 return failed(TransportError(.endOfStream, "the response was truncated"))
+            }
+            if hasError(in: request.inFlight.scratch.readable) {
+                return await rejectError(in: request.inFlight.scratch.readable, decorate)
             }
             if let failure = endHead(before: request.inFlight.scratch.readable) {
                 request.inFlight.scratch.removeAll()

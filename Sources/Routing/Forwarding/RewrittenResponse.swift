@@ -153,8 +153,10 @@ final class RewrittenResponse<Source: ResponseSource>: ResponseSource {
             try self.reserve(self.buffer.count)
             return Array(self.buffer.readable)
         }
+        // An error in place of the response is left to the relay, which needs its status.
+        let isError = buffer.count <= RelayLimits.maxBufferedBodyBytes && StreamFault(body: buffer.readable) != nil
         buffer.release()
-        for rewriter in rewriters {
+        for rewriter in rewriters where !isError {
             body = try await offLoop(.parsing(body.count + rewriter.heldBytes)) { [body] () throws(TransportError) in
                 if body.count + rewriter.heldBytes > MemoryAccount.freeBytes {
                     try self.reserve(body.count + body.withUnsafeBytes(rewriter.workingMemory))

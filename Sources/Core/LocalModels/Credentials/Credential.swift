@@ -17,6 +17,8 @@ public final class Credential: Sendable {
 
     private struct State {
         var token: String?
+        /// Requests that were sent with it may still fail.
+        var previousToken: String?
         var authorization: String?
         /// Monotonic nanoseconds.
         var renewAt: UInt64 = 0
@@ -29,6 +31,7 @@ public final class Credential: Sendable {
         var refused: [CheckedContinuation<Void, Never>] = []
 
         mutating func setToken(_ token: String) {
+            previousToken = self.token
             self.token = token
             authorization = "Bearer \(token)"
         }
@@ -64,6 +67,12 @@ public final class Credential: Sendable {
 
     /// The current `Authorization` value; nil if there is no token yet.
     package var authorization: String? { state.withLock { $0.authorization } }
+
+    /// A server's error without the token, which some services quote.
+    package func hidingKey(in error: [UInt8]) -> [UInt8] {
+        let tokens = state.withLock { [$0.token, $0.previousToken] }
+        return tokens.compactMap(\.self).reduce(error) { $0.hiding(key: $1) }
+    }
 
     /// Refreshes the token before a request if it is due. Waits only if there is no usable token.
     package func prepare() async {

@@ -37,6 +37,7 @@ public final class InferenceServer: Sendable {
     private let isEndExpected = Atomic<Bool>(false)
     private let isGone = Atomic<Bool>(false)
     private let hasResponded = Atomic<Bool>(false)
+    private let lastAccountRefusal = Atomic<UInt8>(0)
     private let log: @Sendable (String) -> Void
 
     /// - Parameter log: Receives operator messages about the server, on every occurrence.
@@ -66,7 +67,16 @@ public final class InferenceServer: Sendable {
 
     /// Logs a message. It may quote the server, which may quote its key.
     package func report(_ message: String) {
-        log(authorization.map { message.hiding(key: String($0.dropFirst("Bearer ".count))) } ?? message)
+        log(credential.map { String(decoding: $0.hidingKey(in: Array(message.utf8)), as: UTF8.self) } ?? message)
+    }
+
+    /// Whether the site is a customer there.
+    package var hasAccount: Bool { credential != nil || isHosted }
+
+    /// Why it has refused the site's account. Nil once it has accepted a request again.
+    package var accountRefusal: AccountRefusal? {
+        get { AccountRefusal(rawValue: lastAccountRefusal.load(ordering: .relaxed)) }
+        set { lastAccountRefusal.store(newValue?.rawValue ?? 0, ordering: .relaxed) }
     }
 
     /// Records that the server has begun a response to a user's request.

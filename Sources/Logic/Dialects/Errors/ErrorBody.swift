@@ -22,7 +22,9 @@ package struct ErrorBody: Equatable {
     /// - Parameter otherwise: The message to use if the body has none.
     package init(status: Int, body: [UInt8], otherwise: String? = nil) {
         self.init(status: status, message: otherwise ?? "the server answered \(status)")
-        guard let root = try? WireJSON.parse(body) else { return }
+        guard let parsed = try? WireJSON.parse(body) else { return }
+        // Gemini wraps its error in a list.
+        let root = parsed.items?.first ?? parsed
         switch root["error"] {
         case .some(let error) where error.pairs != nil:
             code = error["code"]?.scalarText
@@ -38,7 +40,7 @@ package struct ErrorBody: Equatable {
                 message = detail
                 code = root["code"]?.scalarText
                 parameter = root["param"]?.scalarText
-            } else if let detail = root["detail"] {
+            } else if let detail = root["detail"] ?? root["message"]?["detail"] {
                 message = "the server rejected the request as invalid"
                 addFields(detail, pathKey: "loc", messageKey: "msg")
             }
