@@ -80,7 +80,9 @@ private struct GuardedRequest {
             "this model's server cannot stop at \(limit) output tokens: ask for at least \(rules.minOutputTokens)")
     }
 
-    /// Whether the server would shorten the prompt. False also if it does not say.
+    /// Whether the server would shorten the prompt. False also if it does not answer.
+    ///
+    /// - Throws: the server's error, if it refuses the check in unknown words.
     func wouldBeCut(timeout: UInt64) async throws(RoutingFailure) -> Bool {
         let route = request.attempt.form.route
         // A token has at least one byte.
@@ -97,7 +99,14 @@ private struct GuardedRequest {
         guard var check else { return false }
         defer { withExtendedLifetime(check.memory) {} }
         check.request.maxResponseBytes = RelayLimits.maxErrorBytes
-        return (try? await connection(timeout: timeout).send(check.request)).map(rules.isTooLong) ?? false
+        guard let response = try? await connection(timeout: timeout).send(check.request) else { return false }
+        switch rules.promptLength(by: response) {
+        case .fits: return false
+        case .tooLong: return true
+        case .unknown:
+            let body = server.credential?.hidingKey(in: response.body) ?? response.body
+            throw RoutingFailure(ServerError(status: response.status, body: body), .badRequest, site: site)
+        }
     }
 
     func refuseAsTooLong(fields: (any ResponseSink) -> Void) async -> Attempt {

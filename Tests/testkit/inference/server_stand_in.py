@@ -58,6 +58,7 @@ class StandIn(LoopbackServer):
         self.answer_probe: Callable[[Handler, dict], None] = lambda handler, _: handler.refuse(400, "not probed")
         #: What Ollama says of each model.
         self.shown: dict = {"capabilities": ["completion", "tools"]}
+        self.overflow_message = "the input length exceeds the context length"
         self.shown_by_model: dict[str, dict] = {}
         self.polls = 0
         #: How many of the next polls get no answer.
@@ -168,7 +169,7 @@ class Handler(JSONHandler):
             return self.answer(200, {"done_reason": "load"})
         if owner.make == "ollama" and self.path == "/api/chat":
             is_too_long = len(raw.split()) > CONTEXT_TOKENS
-            return self.answer(400 if is_too_long else 200, {"error": "the input length exceeds the context length"})
+            return self.answer(400 if is_too_long else 200, {"error": owner.overflow_message})
         if self.path not in owner.routes:
             return self.answer(404, {"detail": "Not Found"})
         if owner.key and self.headers["Authorization"] != f"Bearer {owner.key}":

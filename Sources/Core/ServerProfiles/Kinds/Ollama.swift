@@ -200,8 +200,14 @@ extension Ollama: RequestGuard {
         }
     }
 
-    func isTooLong(_ response: BufferedHTTPResponse) -> Bool {
-        response.status == 400 && (try? WireJSON.parse(response.body))?["error"]?.text?.contains("context length") == true
+    /// Since 0.30 it passes on the words of llama.cpp's server.
+    func promptLength(by response: BufferedHTTPResponse) -> PromptLength {
+        let message = ErrorBody(status: response.status, body: response.body).message
+        let isOverflow = ContextOverflow.isReported(status: response.status, response.body)
+        if isOverflow || response.status == 400 && message.contains("context length") { return .tooLong }
+        // The request itself will be refused in the same words.
+        let lacksCapability = message.contains("does not support")
+        return response.status == 400 && !lacksCapability ? .unknown : .fits
     }
 
     private static func message(_ message: WireValue) -> WireValue {

@@ -35,5 +35,12 @@ package protocol RequestGuard: Sendable {
     func edited(_ request: WireValue, abilities: Abilities) -> WireValue?
     /// A request that the server refuses if it would shorten this one's prompt; nil if that has no prompt.
     func lengthCheck(of request: WireValue, path: String, model: String) -> ServerRequest?
-    func isTooLong(_ responseToLengthCheck: BufferedHTTPResponse) -> Bool
+    func promptLength(by responseToLengthCheck: BufferedHTTPResponse) -> PromptLength
+}
+
+/// What a server has said of a prompt.
+package enum PromptLength: Sendable {
+    case fits, tooLong
+    /// It has refused the check in unknown words, which may mean that the prompt is too long.
+    case unknown
 }
