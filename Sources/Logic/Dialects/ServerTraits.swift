@@ -19,9 +19,9 @@ package struct ServerTraits {
 
 /// Parts of a request that some servers reject, and that can be written in another way.
 package struct Fallbacks: OptionSet, Sendable {
-    package let rawValue: UInt8
+    package let rawValue: UInt16
 
-    package init(rawValue: UInt8) { self.rawValue = rawValue }
+    package init(rawValue: UInt16) { self.rawValue = rawValue }
 
     /// A role, an order of messages, or empty arguments of a tool call.
     package static let messageOrder = Fallbacks(rawValue: 1)
@@ -32,6 +32,15 @@ package struct Fallbacks: OptionSet, Sendable {
     package static let tokenLimit = Fallbacks(rawValue: 8)
     /// `chat_template_kwargs`.
     package static let templateOptions = Fallbacks(rawValue: 16)
+    /// `max_tokens` by that name.
+    package static let limitName = Fallbacks(rawValue: 32)
+    /// Earlier thoughts in assistant messages.
+    package static let thoughts = Fallbacks(rawValue: 64)
+    package static let streamOptions = Fallbacks(rawValue: 128)
+    /// Tool calls without a `thought_signature`.
+    package static let unsignedCalls = Fallbacks(rawValue: 256)
+    /// IDs of tool calls other than nine letters or digits.
+    package static let callIDs = Fallbacks(rawValue: 512)
 }
 
 /// How to make a server continue an assistant's text.

@@ -10,7 +10,7 @@ extension InferenceRequest {
     /// Whether `adapt(to:)` may have something to do.
     @inline(never)
     func mayNeedAdapting(to model: LocalModel) -> Bool {
-        route.isTranslated || route == .chat && (hasThoughts || model.refused.contains(.messageOrder))
+        route.isTranslated || route == .chat && (hasThoughts || model.refused.changesChats)
     }
 
     /// Adapts the request to what the model's server is known to accept.
@@ -20,6 +20,7 @@ extension InferenceRequest {
         if route.isTranslated { return try await translate(for: model, unlessNative: filledFields == nil) }
         try await copyThoughts(for: model)
         if model.refused.contains(.messageOrder) { try await orderMessages() }
+        try await apply(model.refused.kinds)
     }
 
     /// Adapts a request that its server has rejected, so that it can be sent again.
@@ -29,8 +30,11 @@ extension InferenceRequest {
     func adapt(after error: ServerError, by model: LocalModel) async throws(RoutingFailure) -> Bool {
         guard [400, 422, 500, 501].contains(error.status), !error.isEndpointFault else { return false }
         if await translateInstead(for: model) { return true }
-        if attempt.adaptation == nil, route == .chat, error.cause != .promptTooLong, (try? await orderMessages()) == true {
-            attempt.adaptation?.trial = .messageOrder
+        let isOverflow = error.cause == .promptTooLong
+        if !isOverflow, model.mayBeStrict, try await applyEdits(askedBy: error.body) { return true }
+        let isOrdered = attempt.adaptation?.tried.contains(.messageOrder) == true
+        if !isOrdered, route == .chat, !isOverflow, (try? await orderMessages()) == true {
+            attempt.adaptation?.trial.insert(.messageOrder)
             return true
         }
         return try await applyFallback(after: error.body, by: model)
@@ -84,6 +88,33 @@ extension InferenceRequest {
         attempt.adaptation = adaptation
         attempt.form.rewriters = [translated.rewriter] + form.rewriters
         attempt.form.route = .chat
+        try await apply(traits.fallbacks)
+    }
+
+    /// Makes the edits that a strict service names in its refusal.
+    ///
+    /// - Returns: false if it names none that changes the request.
+    private func applyEdits(askedBy refusal: [UInt8]) async throws(RoutingFailure) -> Bool {
+        let edits = StrictService.edits(askedBy: Self.words(of: refusal)).subtracting(attempt.adaptation?.tried ?? [])
+        guard try await apply(edits) else { return false }
+        let adaptation = attempt.adaptation ?? Adaptation()
+        adaptation.tried.formUnion(edits)
+        adaptation.trial.formUnion(edits)
+        attempt.adaptation = adaptation
+        return true
+    }
+
+    /// Makes those of the fallbacks that are edits for a strict service.
+    ///
+    /// - Returns: whether the request has changed.
+    @discardableResult
+    private func apply(_ fallbacks: Fallbacks) async throws(RoutingFailure) -> Bool {
+        let edits = fallbacks.intersection(StrictService.edits)
+        guard !edits.isEmpty, attempt.form.route == .chat, attempt.form.splices.isEmpty else { return false }
+        let dropsUsage = edits.contains(.streamOptions) && attempt.form.usageSplice != nil
+        if dropsUsage { attempt.form.usageSplice = nil }
+        let isRewritten = try await rewriteBody { StrictService.apply(edits, to: $0) }
+        return isRewritten || dropsUsage
     }
 
     /// Normalizes the roles and order of chat messages for strict servers.
@@ -98,8 +129,8 @@ extension InferenceRequest {
             return ordered == messages ? nil : root.with("messages", .list(ordered))
         }
         guard hasChanged else { return false }
-        attempt.adaptation = Adaptation()
-        attempt.adaptation?.tried = .messageOrder
+        if attempt.adaptation == nil { attempt.adaptation = Adaptation() }
+        attempt.adaptation?.tried.insert(.messageOrder)
         return true
     }
 
@@ -191,7 +222,7 @@ extension InferenceRequest {
     func applyFallback(after refusal: [UInt8], by model: LocalModel) async throws(RoutingFailure) -> Bool {
         guard attempt.form.route == .chat else { return false }
         let alternatives = attempt.adaptation?.alternatives ?? []
-        let text = String(decoding: refusal.prefix(Self.maxRefusalBytes), as: UTF8.self).lowercased()
+        let text = Self.words(of: refusal)
         if ErrorWords.all.noThinking.contains(where: text.contains) { return try await removeEffort() }
         let kind: Fallbacks
         if ErrorWords.all.noImages.contains(where: text.contains), hasImages {
@@ -200,7 +231,7 @@ extension InferenceRequest {
             kind = .templateOptions
         } else if alternatives.contains(.efforts), text.contains("effort") {
             kind = .efforts
-        } else if alternatives.contains(.tokenLimit), Self.limitRefusals.contains(where: text.contains) {
+        } else if alternatives.contains(.tokenLimit), Self.isLimitTooLarge(in: text) {
             kind = .tokenLimit
         } else {
             return false
@@ -221,8 +252,17 @@ extension InferenceRequest {
     /// How much of an error is searched for its cause. The rest quotes the request.
     private static let maxRefusalBytes = 8192
 
-    /// Error texts with which servers report that prompt and response together are too long.
-    private static let limitRefusals = ["max_tokens", "max_completion_tokens", "max_new_tokens", "maximum context length"]
+    private static func words(of refusal: [UInt8]) -> String {
+        String(decoding: refusal.prefix(maxRefusalBytes), as: UTF8.self).lowercased()
+    }
+
+    /// Whether the server's own limit is below the client's. Only then does the client's hold without being sent.
+    private static func isLimitTooLarge(in refusal: String) -> Bool {
+        let namesLimit = ["max_tokens", "max_completion_tokens", "max_new_tokens"].contains(where: refusal.contains)
+        let saysTooLarge = ["too large", "at most", "less than", "<=", "exceed", "maximum", "valid range"]
+            .contains(where: refusal.contains)
+        return namesLimit && saysTooLarge || refusal.contains("maximum context length")
+    }
 
     private func replaceBody(_ body: ScannedBody) {
         attempt.form.generatedBody = body.generated

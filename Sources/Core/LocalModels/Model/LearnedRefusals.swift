@@ -7,11 +7,14 @@ import Synchronization
 
 /// What a model's server is known to reject although a fallback exists. Learned once per model, from the server's errors.
 public final class LearnedRefusals: Sendable {
-    private let bits = Atomic<UInt8>(0)
+    private let bits = Atomic<UInt16>(0)
 
-    var kinds: Fallbacks { Fallbacks(rawValue: bits.load(ordering: .relaxed)) }
+    package var kinds: Fallbacks { Fallbacks(rawValue: bits.load(ordering: .relaxed)) }
 
     package func contains(_ kind: Fallbacks) -> Bool { kinds.contains(kind) }
+
+    /// Whether a chat completion may have to be rewritten.
+    package var changesChats: Bool { !kinds.isDisjoint(with: StrictService.edits.union(.messageOrder)) }
 
     /// The token limit differs for each prompt, so it is never learned.
     package func learn(_ kinds: Fallbacks) {
@@ -38,6 +41,9 @@ extension LocalModel {
         traits.overflowPhrases = ErrorWords.all.promptTooLong
         return traits
     }
+
+    /// Whether its server may be a `StrictService`.
+    package var mayBeStrict: Bool { variant.engine.value == nil || backend.servers.contains(where: \.isHosted) }
 
     /// Whether the model's server takes a request on the route for which it was written.
     public func acceptsNatively(_ root: WireValue, _ route: InferenceRoute) -> Bool {
