@@ -63,7 +63,9 @@ struct SGLang: ServerProfile {
         detected.record([.chat, .completions], generates)
         if generates { detected.record([.structuredOutput, .logprobs], true) }
         detected.record(.embeddings, !generates && !ranks)
-        detected.record(.rerank, !generates && ranks)
+        // Qwen3-Reranker is a generating model.
+        let isNamedReranker = info["model_path"]?.text?.lowercased().contains("rerank") == true
+        detected.record(.rerank, generates ? isNamedReranker : ranks)
         detected.record(.score, generates || ranks)
         detected.record(.transcription, architectures?.contains { name in transcribing.contains { name.contains($0) } })
         return detected

@@ -9,6 +9,8 @@ struct TensorRTLLM: ServerProfile {
     let gauges = LoadGauges(
         path: "/prometheus/metrics", running: ["trtllm_num_requests_running"], waiting: ["trtllm_num_requests_waiting"])
 
+    let requestRules = RequestRules(takesSalt: true)
+
     let errors = ErrorWords(promptTooLong: [
         "should not exceed max_num_tokens", "should not exceed max_seq_len", "`splited_prompt_len`",
     ])
