@@ -95,6 +95,7 @@ public struct WorkEstimator {
     private var commonStreak = 0
     /// The requests that the place with that match runs, now and lately.
     private var runningAtBestMatch = 0.0
+    private var isBestMatchCrowded = false
     /// The further turns that would gain from a move.
     private var turnsAhead = 0.0
     /// The length of other answers, which a queued request waits for.
@@ -113,6 +114,7 @@ public struct WorkEstimator {
             if outlook.match.expectedTokens > bestMatch.expectedTokens {
                 bestMatch = outlook.match
                 runningAtBestMatch = min(outlook.running, outlook.meanRunning)
+                isBestMatchCrowded = outlook.running > Self.quietRunning
             }
             otherAnswerTokens = max(otherAnswerTokens, outlook.meanAnswerTokens)
             guard let since = outlook.match.promptsSinceLastTurn else { continue }
@@ -159,6 +161,8 @@ public struct WorkEstimator {
         let commonTokens = max(min(bestMatch.common.tokens, bestMatch.expectedTokens) - cached, 0)
         let ownTokens = bestMatch.expectedTokens - cached - commonTokens
         let tokens = commonTokens / Self.sharers(commonStreak) + ownTokens / Self.sharers(streak)
+        // A long answer would stay in the crowd for long, and at an idle place the reading delays no other request.
+        if extraAnswerTokens > 0, isBestMatchCrowded, outlook.running == 0 { return tokens }
         let running = max(outlook.running, outlook.meanRunning)
         let isUnderused = running < runningAtBestMatch * Self.underusedShare - Self.quietRunning
         guard isUnderused, turnsAhead > 0 else { return tokens * Self.rereadingWeight }

@@ -43,6 +43,13 @@ import Testing
         #expect(choose(index.prompt("abcd", answer: answer)) == server)
     }
 
+    @Test(arguments: [(0, 1), (1, 0)]) func onlyAnIdleServerReadsASlowPromptAgain(running: Int, server: Int) {
+        servers[0].serve(index.prompt("abcd"), firstTokenSeconds: 3)
+        occupy(0, answers: 6, since: 1000)
+        for other in servers.indices.dropFirst() { occupy(other, answers: running, since: 1000) }
+        #expect(choose(index.prompt("abcd", answer: .text(usualTokens: 8000, maxTokens: nil))) == server)
+    }
+
     @Test func aRankTakesNoMoreThanItsPartOfOnePromptsSamples() {
         var ranks = RankChoice()
         ranks.resize(ranks: 4)

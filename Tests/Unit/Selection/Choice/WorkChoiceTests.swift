@@ -29,7 +29,8 @@ import Testing
     }
 
     @Test func aQuietHomeKeepsItsRequestsHoweverSlowItIs() {
-        home.load.work.serve(index.prompt("x"), firstTokenSeconds: 5)
+        // An older sample would be doubted.
+        home.load.work.serve(index.prompt("x"), firstTokenSeconds: 5, at: 993)
         near.load.work.serve(index.prompt("y"), firstTokenSeconds: 0.01)
         #expect(pick("abcdefgh")?.reason == .home)
         #expect(pick("abcdefgh") { $0.policy = .latency }?.index == 1)
