@@ -10,7 +10,7 @@ from testkit.clients.tables import create, csv_of, rows_of
 from testkit.processes import wait_for
 from testkit.rigs.job_sites import OPERATOR, SECONDS, Traffic, model
 from testkit.rigs.lab import bearer
-from testkit.rigs.replicas import Replicas, nginx, stop
+from testkit.rigs.replicas import Replicas, await_own_answer, nginx, stop
 
 CLIENTS = 6
 #: Each takes a second, so that the table outlasts the restarts.
@@ -23,6 +23,7 @@ def site(slurm, tmp_path):
     with Replicas(tmp_path, 3, slurm.environment, models=[entry]) as replicas:
         for node in replicas.nodes:
             node.await_jobs("serving")
+            await_own_answer(node)
         yield replicas
 
 

@@ -13,7 +13,7 @@ from test_pbs import pbs  # noqa: F401
 from testkit.inference.server_stand_in import NAME, StandIn
 from testkit.processes import free_port, wait_for, wait_until_gone
 from testkit.rigs.job_sites import SECONDS, Node, Traffic, model
-from testkit.rigs.replicas import Replicas, nginx, stop
+from testkit.rigs.replicas import Replicas, await_own_answer, nginx, stop
 from testkit.rigs.shared_sites import PATIENT, tenant
 from testkit.stand_ins.globus_emulation import CLIENT, ENDPOINT, SECRET, emulation
 
@@ -52,15 +52,6 @@ def site_with_jobs(folder, queue, kind="pbs", count=2, idle_seconds=600):
 
 def submitted(queue):
     return len(list(queue.glob("*.sh")))
-
-
-def await_own_answer(node, name="m"):
-    def is_served_here():
-        offers = next(entry for entry in node.read("/mesh/catalog")["models"] if entry["id"] == name)["sites"]
-        return any(offer["node"] == node.settings["node"] and offer["state"] == "running" for offer in offers)
-
-    wait_for("the job has attached", is_served_here, SECONDS)
-    assert node.ask(name=name).status_code == 200
 
 
 @pytest.mark.parametrize("end", [stop, Node.kill], ids=["stop", "kill"])

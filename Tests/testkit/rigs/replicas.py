@@ -32,6 +32,15 @@ def present_replicas(node: Node) -> set[str]:
     return set(re.findall(r'^meshnode_replica_up{replica="(.*?)"} 1$', metrics, re.MULTILINE))
 
 
+def await_own_answer(node: Node, name: str = "m") -> None:
+    def is_served_here() -> bool:
+        offers = next(entry for entry in node.read("/mesh/catalog")["models"] if entry["id"] == name)["sites"]
+        return any(offer["node"] == node.settings["node"] and offer["state"] == "running" for offer in offers)
+
+    wait_for("the job has attached", is_served_here, SECONDS)
+    assert node.ask(name=name).status_code == 200
+
+
 def stop(node: Node) -> None:
     """As systemd does."""
     node.process.send_signal(signal.SIGTERM)
