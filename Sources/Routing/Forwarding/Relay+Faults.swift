@@ -119,7 +119,7 @@ extension Relay {
     /// Whether a whole response with status 200 is an error. Gateways send their head before the model has answered.
     @inline(never)
     func hasError(in body: UnsafeRawBufferPointer) -> Bool {
-        source.status == 200 && request.route != .tasks && StreamFault(body: body) != nil
+        request.inFlight.tap.hasErrorMember && source.status == 200 && StreamFault(body: body) != nil
     }
 
     @inline(never)

@@ -146,6 +146,9 @@ final class ResponseTap {
         return usage
     }
 
+    /// Whether a response that is no stream has a member `error`, which may be null.
+    var hasErrorMember: Bool { scanner.hasErrorMember }
+
     /// Whether the server gave up on the response, although it ended it in the usual way.
     var wasAborted: Bool {
         scanDeferred()

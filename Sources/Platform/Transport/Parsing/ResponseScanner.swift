@@ -12,6 +12,8 @@ public struct ResponseScanner: Sendable {
 
     /// Why generation ended, such as `stop`, `length` or `end_turn`.
     public private(set) var finish: String?
+    /// Whether the response has a member `error`, of any value.
+    public private(set) var hasErrorMember = false
     private var stopsAtModelName = false
     /// Whether the next byte belongs to the text of the model's name.
     private var isInModelName = false
@@ -304,7 +306,10 @@ public struct ResponseScanner: Sendable {
     /// Takes a whole string: a member's name, or its value.
     @inline(__always)
     private mutating func take(_ text: UnsafeRawBufferPointer) {
-        guard expectsValue else { return member = member(named: text) }
+        guard expectsValue else {
+            if text.equals("error"), place == .root { hasErrorMember = true }
+            return member = member(named: text)
+        }
         if case .finish = member, let reason = Self.keyword(text) { finish = reason }
         member = .other
     }
