@@ -1,5 +1,6 @@
 import Base
 import Gossip
+import LocalModels
 import Selection
 
 /// What happens when no candidate is left. A request that was queued may hold routes that are minutes old: since then, a candidate that was down
@@ -56,6 +57,7 @@ extension Router {
         }
         let excluded = Array(zip(routes.candidates, exclusions))
         if excluded.contains(where: { $1.isTransient && mayServeLater($0, needs, exclusions) }) {
+            for case .local(let model) in routes.targets { model.askForPoll() }
             let retry = excluded.filter { $1.isTransient }.map { retrySeconds(for: $0.0) }.min()
             return RoutingFailure(
                 .noneRunning, status: 503, "no site is currently running \(routes.id): \(serving)", retryAfterSeconds: retry)

@@ -29,6 +29,7 @@ class HostedService(LoopbackServer):
         self.listing = "private"
         #: Gets a request's method, and may return the status and headers of a refusal.
         self.refuse: Callable[[str], tuple[int, dict[str, str]] | None] = lambda _: None
+        self.page_size = 1000
         self.seen: list[Seen] = []
         self.lock = threading.Lock()
         super().__init__(Handler)
@@ -38,6 +39,7 @@ class HostedService(LoopbackServer):
         return sum((seen.method, seen.status) == (method, status) for seen in self.seen)
 
     def decide(self, method: str, path: str, headers: email.message.Message, body: dict) -> tuple[int, dict]:
+        path, _, after = path.partition("?after_id=")
         is_list = (method, path) == ("GET", f"{self.path}/models") and self.listing != "none"
         if not is_list and (method, path) != ("POST", f"{self.path}/chat/completions"):
             return 404, error("no such route")
@@ -45,7 +47,9 @@ class HostedService(LoopbackServer):
         if not is_admitted and not (is_list and self.listing == "public"):
             return 401, error(f"\x1b[31mwrong key: {headers['Authorization']}")
         if is_list:
-            return 200, {"data": [{"id": name, "context_length": 8192} for name in self.models]}
+            rest = self.models[self.models.index(after) + 1 :] if after else self.models
+            page = rest[: self.page_size]
+            return 200, {"data": [{"id": name, "context_length": 8192} for name in page], "has_more": page != rest}
         if body.get("model") not in self.models:
             return 400, error("no such model")
         return 200, completion(model=body["model"])

@@ -118,9 +118,9 @@ final class HealthPoller: Sendable {
         return report
     }
 
-    private var paceFactor: UInt64 {
-        if server.isHosted { return PollPace.hostedFactor }
-        return server.isGateway && follower != nil ? PollPace.gatewayFactor : 1
+    private var paceFactors: PollPace.Factors {
+        if server.isHosted { return .hosted }
+        return server.isGateway && follower != nil ? .gateway : .ownServer
     }
 
     /// Waits without a poll. Requests that ask for one get the result of the last.
@@ -135,7 +135,7 @@ final class HealthPoller: Sendable {
         let alarm = Alarm(loop: context.loop)
         var history = PollHistory()
         var isFirst = true
-        var pace = PollPace(interval: interval, factor: paceFactor)
+        var pace = PollPace(interval: interval, factors: paceFactors)
         var latePolls = 0
         var stoppedAt: UInt64?
         while !isFinished {

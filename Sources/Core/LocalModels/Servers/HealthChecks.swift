@@ -11,6 +11,8 @@ package final class HealthChecks: Sendable {
         var waiters: [OneShotWaiter] = []
         var pollers: [OneShotWaiter] = []
         var hasFailed = false
+        /// In monotonic nanoseconds.
+        var nextDemandAt: UInt64 = 0
     }
 
     private let state = Locked(State())
@@ -24,6 +26,19 @@ package final class HealthChecks: Sendable {
             for poller in state.pollers { poller.grant() }
             return waiter
         }
+    }
+
+    /// The least time between two checks that users' requests for missing models cause, in nanoseconds.
+    private static let demandInterval: UInt64 = 60_000_000_000
+
+    /// Asks for a check, unless that was done a short time ago.
+    fileprivate func demand(now: UInt64) {
+        let isDue = state.withLock { state in
+            guard now >= state.nextDemandAt else { return false }
+            state.nextDemandAt = now + Self.demandInterval
+            return true
+        }
+        if isDue { _ = request() }
     }
 
     /// Those who wait for a check. The poller grants them when it has applied the result.
@@ -67,5 +82,12 @@ extension InferenceServer {
         if hasExited || checks.hasFailed { return true }
         if let pool = model.pool { return pool.member(self)?.state != .running }
         return model.lastState.map { $0 != .running } ?? false
+    }
+}
+
+extension LocalModel {
+    /// Makes its hosted services be polled soon, which they otherwise are only seldom.
+    package func askForPoll() {
+        for server in backend.servers where server.isHosted { server.checks.demand(now: monotonicNanoseconds()) }
     }
 }

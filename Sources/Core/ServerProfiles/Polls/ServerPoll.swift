@@ -131,7 +131,7 @@ package struct ServerPoll {
 
     /// Services leave models out of their lists, or have none. So a model with an entry of its own need not be listed.
     private func hostedModels(after list: BufferedHTTPResponse) async throws(TransportError) -> [ModelCard]? {
-        let listed = await offLoop(.parsing(list.body.count)) { ModelCard.list(in: list) }
+        let listed = try await HostedService.allModels(after: list, at: server)
         guard listed != nil || discovered == nil && !wanted.isEmpty && HostedService.lacksList(status: list.status) else {
             return nil
         }
