@@ -220,7 +220,8 @@ extension NodeAPI {
     private func allows(_ key: APIKey, model id: String) -> Bool {
         guard let names = key.limits.models else { return true }
         if names.contains(id) || names.contains(where: { currentModel($0)?.id == id }) { return true }
-        return names.compactMap(group).contains { members(of: $0).contains { $0.id == id } }
+        let groups = names.compactMap { group(called: $0, for: key.owner.current.user) }
+        return groups.contains { members(of: $0).contains { $0.id == id } }
     }
 
     /// Rejects a model that the caller's API key does not allow.

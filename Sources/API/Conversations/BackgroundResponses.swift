@@ -5,6 +5,7 @@ import Gossip
 import LocalModels
 import OperatingSystem
 import Routing
+import Selection
 import Storage
 import Transport
 
@@ -89,7 +90,7 @@ extension NodeAPI {
         var pinned = parsed.draft.needs
         let routes = try resolve(name, &pinned, call.caller)
         try checkUse(of: routes, pinned, call.caller)
-        if group(called: name) == nil {
+        if group(called: name, for: pinned.user) == nil {
             _ = try needs(of: parsed, at: routes, pinned, for: call)
             try await refuseIfQuotaIsSpent(parsed, at: routes, call)
         }

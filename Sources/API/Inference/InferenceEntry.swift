@@ -56,7 +56,9 @@ extension NodeAPI {
     ) async throws(APIError) {
         let parsed = try await parse(call, route, prepare)
         if let line = parsed.draft.background { return try await startInBackground(parsed, as: line, call) }
-        if let group = group(called: parsed.modelName(in: call)) { return try await dispatch(parsed, to: group, call) }
+        if let group = group(called: parsed.modelName(in: call), for: parsed.draft.needs.user) {
+            return try await dispatch(parsed, to: group, call)
+        }
         try await dispatch(try request(parsed, for: call), call)
     }
 
@@ -81,10 +83,10 @@ extension NodeAPI {
             call.bytes(body), route, contentTypes: call.client.texts(.contentType), memory: call.client.memory)
         let parsed = ParsedRequest(route: route, body: body, facts: facts, draft: draft)
         let name = parsed.modelName(in: call)
-        if let routes = routes(of: name), !routes.isRetiring {
+        if let routes = routes(of: name, for: draft.needs.user), !routes.isRetiring {
             return try request(parsed, at: routes, try needs(of: parsed, at: routes, draft.needs, for: call), for: call)
         }
-        return group(called: name) == nil ? try request(parsed, for: call) : nil
+        return group(called: name, for: draft.needs.user) == nil ? try request(parsed, for: call) : nil
     }
 
     @inline(never)
@@ -332,7 +334,7 @@ extension NodeAPI {
 
     /// Resolves a model name and records its retirement for the response headers.
     package func resolve(_ name: String, _ needs: inout RequestNeeds, for call: Call) throws(APIError) -> ModelRoutes {
-        if let routes = routes(of: name) {
+        if let routes = routes(of: name, for: needs.user) {
             guard routes.isRetiring else { return routes }
             if let found = try callersSuccessor(of: routes, for: needs) {
                 call.retirement = found.retirement

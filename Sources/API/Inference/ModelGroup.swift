@@ -16,10 +16,10 @@ struct ModelGroup {
 }
 
 extension NodeAPI {
-    /// Finds a group by its name, optionally with `@site`. A model of that name at any site hides it, because an ID never falls back.
-    func group(called name: String) -> ModelGroup? {
+    /// Finds a group by its name, optionally with `@site`. A model of that name that the user may use hides it, because an ID never falls back.
+    func group(called name: String, for user: RequestUser?) -> ModelGroup? {
         let parts = name.split(separator: "@", maxSplits: 1, omittingEmptySubsequences: false).map(String.init)
-        guard let members = policy.current.modelGroups[parts[0]], routes(of: parts[0]) == nil else { return nil }
+        guard let members = policy.current.modelGroups[parts[0]], routes(of: parts[0], for: user) == nil else { return nil }
         return ModelGroup(name: parts[0], memberNames: members, site: parts.dropFirst().first.map(site(called:)))
     }
 
@@ -64,7 +64,7 @@ extension NodeAPI {
 
     /// The groups of which the caller may use a member.
     func usableGroups(_ needs: RequestNeeds, _ caller: Caller?) -> [ModelRoutes] {
-        policy.current.modelGroups.keys.compactMap(group).compactMap { group in
+        policy.current.modelGroups.keys.compactMap { group(called: $0, for: needs.user) }.compactMap { group in
             let usable = members(of: group).filter { mayUse($0, needs, caller) }
             return usable.isEmpty ? nil : combined(usable, as: group.name)
         }

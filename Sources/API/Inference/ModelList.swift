@@ -62,7 +62,7 @@ extension NodeAPI {
         -> (ModelRoutes, RequestNeeds)
     {
         var needs = known
-        if let group = group(called: name) {
+        if let group = group(called: name, for: needs.user) {
             return (combined(try usableMembers(of: group, &needs, call.caller), as: group.name), needs)
         }
         let routes = try resolve(name, &needs, for: call)

@@ -1,6 +1,7 @@
 import APITypes
 import Base
 import Gossip
+import LocalModels
 import OperatingSystem
 import Routing
 import Selection
@@ -8,14 +9,37 @@ import Transport
 
 /// Names that are not simply a model's ID or alias: pinned to a site, retired or unknown.
 extension NodeAPI {
+    /// Finds a model as a user sees the name: one that they may not use hides no group and no other model's alias.
+    @inline(__always)
+    func routes(of name: String, for user: RequestUser?) -> ModelRoutes? {
+        guard let routes = routes(of: name) else { return nil }
+        return routes.isRestricted ? meaning(of: name, restricted: routes, for: user) : routes
+    }
+
+    /// Nil if the name means a group to the user.
+    @inline(never)
+    private func meaning(of name: String, restricted: ModelRoutes, for user: RequestUser?) -> ModelRoutes? {
+        let view = meshState.view
+        let otherIDs = (view.aliased[name] ?? []) + [meshState.policies.aliases[name]].compactMap(\.self)
+        let isGroup = policy.current.modelGroups[name] != nil
+        guard isGroup || !otherIDs.isEmpty else { return restricted }
+        var needs = RequestNeeds(model: name)
+        needs.user = user
+        needs.nowSeconds = wallSeconds()
+        let meanings = [restricted] + otherIDs.compactMap { view.routes[$0] }
+        return meanings.first { mayUse($0, needs, nil) } ?? (isGroup ? nil : restricted)
+    }
+
     /// Finds a model by ID or alias, optionally with `@site`. A retired model resolves to its successor, and a group to the member that
     /// would answer a short request now.
     package func resolve(_ name: String, _ needs: inout RequestNeeds, _ caller: Caller?) throws(APIError) -> ModelRoutes {
-        if let routes = routes(of: name) {
+        if let routes = routes(of: name, for: needs.user) {
             guard routes.isRetiring, let found = try callersSuccessor(of: routes, for: needs) else { return routes }
             return found.routes
         }
-        guard let group = group(called: name) else { return try resolvePinnedOrRetired(name, &needs, caller).routes }
+        guard let group = group(called: name, for: needs.user) else {
+            return try resolvePinnedOrRetired(name, &needs, caller).routes
+        }
         let usable = try usableMembers(of: group, &needs, caller)
         return usable.min { MemberFitness($0, needs, meshState) < MemberFitness($1, needs, meshState) } ?? usable[0]
     }
@@ -49,6 +73,8 @@ extension NodeAPI {
                     "site \(site) does not have the model \(routes.id)\(sites.isEmpty ? "" : "; it is at \(sites)")")
             }
         }
+        // A hosted service may have the model since its list was read.
+        for model in meshState.localModels { model.askForPoll() }
         let known =
             view.routes.filter { mayUse($0.value, needs, caller) }.keys.sorted()
             + usableGroups(needs, caller).map(\.id).sorted()
@@ -105,7 +131,7 @@ extension NodeAPI {
 
     /// The candidates that a name currently stands for: those of a model, or of all members of a group.
     package func currentRoutes(of name: String) -> ModelRoutes? {
-        currentModel(name) ?? group(called: name).map { combined(members(of: $0), as: $0.name) }
+        currentModel(name) ?? group(called: name, for: nil).map { combined(members(of: $0), as: $0.name) }
     }
 
     /// The model that a name currently resolves to.

@@ -20,7 +20,7 @@ package struct ActiveConfiguration: Sendable {
         _ declared: NodeConfiguration, lists: ServerLists, site: GlobusSite?, proxy: HTTPProxy?, log: Logger,
         keeping running: ActiveConfiguration? = nil
     ) throws(CommandFailure) {
-        let discovered = DiscoveredModels(declared, lists: lists.current)
+        let discovered = DiscoveredModels(declared, lists: lists.current, holders: lists.holders.current)
         var configuration = declared
         configuration.models = discovered.entries
         self.declared = declared

@@ -136,7 +136,7 @@ package final class BackendsCapability: Capability {
 
     package func start() {
         watch(activeConfiguration.withLock { $0 })
-        watchClientCertificates()
+        watchCertificatesAndNames()
     }
 
     /// False while a server of this node runs a request, so that the node does not exit during other nodes' requests.
@@ -158,12 +158,14 @@ package final class BackendsCapability: Capability {
                 exitCode: 2,
                 message: "\(behindGlobus) needs globusCompute, which is read only at the start: restart the node")
         }
+        recordNames(for: next)
         let old = activeConfiguration.withLock { $0 }
         let new = try ActiveConfiguration(next, lists: lists, site: globus, proxy: node.links.proxy, log: log, keeping: old)
         let renewals = try new.backends.tlsContexts.map { (tls) throws(CommandFailure) in try tls.prepareRenewal() }
         return {
             for renew in renewals { renew() }
             self.serve(new, after: old)
+            for server in new.backends.servers where server.isHosted { _ = server.checks.request() }
             self.refresh()
         }
     }
@@ -265,22 +267,34 @@ package final class BackendsCapability: Capability {
         if !isPublicationPending.exchange(true, ordering: .sequentiallyConsistent) { Task { await self.publishModels() } }
     }
 
-    // MARK: Client certificates
+    // MARK: Client certificates, and others' names
 
-    private static let certificateCheckNanoseconds: UInt64 = 2_000_000_000
+    private static let checkNanoseconds: UInt64 = 2_000_000_000
 
     private var outdatedCertificates: [RenewableTLS] {
         activeConfiguration.withLock { $0.backends }.tlsContexts.filter(\.isOutdated)
     }
 
-    private func watchClientCertificates() {
+    private func watchCertificatesAndNames() {
         workers[0].spawn { context in
             let alarm = Alarm(loop: context.loop)
             while true {
-                await alarm.sleep(nanoseconds: Self.certificateCheckNanoseconds)
-                if !self.outdatedCertificates.isEmpty { Signals.requestRefresh() }
+                await alarm.sleep(nanoseconds: Self.checkNanoseconds)
+                self.recordNames(for: self.activeConfiguration.withLock { $0.declared })
+                if !self.outdatedCertificates.isEmpty || self.lists.hasChanged { Signals.requestRefresh() }
             }
         }
+    }
+
+    /// Notes the names that the paid services of a configuration must leave alone.
+    private func recordNames(for configuration: NodeConfiguration) {
+        let prefixes = Set(configuration.models.compactMap(\.paidPrefix))
+        guard !prefixes.isEmpty else { return }
+        // The view may still have the models of an entry that has just been removed.
+        let served = activeConfiguration.withLock { $0.declared }.models.compactMap(\.paidPrefix)
+        let offers = meshState.view.nameOffers(prefixes: prefixes.union(served), site: meshState.me.siteName)
+        let lasting = offers.filter { $0.holder == NameHolders.otherPlace || prefixes.contains($0.holder) }
+        if lists.holders.record(lasting, prefixes: prefixes) { lists.markChanged() }
     }
 
     private func renewClientCertificates() {

@@ -293,6 +293,9 @@ extension MeshFindings {
         var findings: [Finding] = []
         for model in catalog.models {
             let total = counts[model.id]?.first { $0.site == nil } ?? RequestCounts(model: model.id)
+            // Another site's private model concerns this site only if its users ask for it.
+            let isOfOthers = model.sites.allSatisfy { $0.restricted == true && $0.site != mesh.responder.site }
+            if isOfOthers, total.answered + total.failures == 0 { continue }
             let usable = model.sites.filter { $0.isUsable && !draining.contains($0.name) }
             // The models of a dead node are not broken themselves.
             findings += model.sites.filter { $0.isBroken && reachable.contains($0.name) }.map {

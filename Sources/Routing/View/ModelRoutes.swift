@@ -32,6 +32,8 @@ public final class ModelRoutes: Sendable {
     let promptCache: PromptCacheScope
     /// What works badly at any site, by its probe.
     package let unreliable: Capabilities
+    /// Whether every site limits who may use it.
+    package let isRestricted: Bool
     private let local: LocalModel?
 
     public init(
@@ -43,6 +45,7 @@ public final class ModelRoutes: Sendable {
         self.targets = targets
         self.directs = directs
         unreliable = Capabilities(candidates.map(\.variant.unreliableCapabilities))
+        isRestricted = candidates.allSatisfy(\.variant.isRestricted)
         longestContext = candidates.lazy.map(\.maxContextTokens).max() ?? 0
         embeddingVariant = VariantKey.ofEmbeddings(among: candidates)
         let parent = candidates.first?.variant.parent

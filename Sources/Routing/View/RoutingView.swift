@@ -8,6 +8,8 @@ import Transport
 public final class RoutingView: Sendable {
     /// The routes of each model, by ID and by alias.
     public let routes: [String: ModelRoutes]
+    /// The IDs of all models that have an alias, also if another model has that name in `routes`.
+    package let aliased: [String: [String]]
     /// Model IDs without aliases, sorted.
     public let models: [String]
     /// Retired offers, by ID and by alias. They are not in `routes`.
@@ -32,8 +34,10 @@ public final class RoutingView: Sendable {
 
     public init(
         routes: [String: ModelRoutes], models: [String], mesh: MeshView, links: [MeshLink] = [], linked: [LinkedNode] = [],
-        upstreams: [NodeID: (location: MeshLocation, upstream: Upstream)] = [:], retired: [String: [Candidate]] = [:]
+        upstreams: [NodeID: (location: MeshLocation, upstream: Upstream)] = [:], retired: [String: [Candidate]] = [:],
+        aliased: [String: [String]] = [:]
     ) {
+        self.aliased = aliased
         self.retired = retired
         self.upstreams = upstreams
         self.linked = linked
@@ -156,7 +160,7 @@ public struct RoutingViewBuilder {
         let (routes, models) = table.finish()
         return RoutingView(
             routes: routes, models: models, mesh: mesh, links: links, linked: linked, upstreams: upstreams,
-            retired: table.retired)
+            retired: table.retired, aliased: table.aliases)
     }
 
     /// Drops the state of nodes and models that no longer exist. Otherwise peers could fill our memory with new names.
@@ -249,7 +253,8 @@ private struct RouteTable {
     var directs: [String: [DirectRoute]] = [:]
     private(set) var retired: [String: [Candidate]] = [:]
     private var found: [String: (candidates: [Candidate], targets: [RouteTarget])] = [:]
-    private var aliases: [String: String] = [:]
+    /// The IDs of the models that have each alias.
+    private(set) var aliases: [String: [String]] = [:]
     /// This site's aliases for its own models.
     private var ownAliases: [String: String] = [:]
 
@@ -270,7 +275,9 @@ private struct RouteTable {
         if !candidate.isLocal, found[id]?.candidates.last?.node == candidate.node { return }
         found[id, default: ([], [])].candidates.append(candidate)
         found[id, default: ([], [])].targets.append(target)
-        for alias in candidate.variant.aliases where aliases[alias] == nil { aliases[alias] = id }
+        for alias in candidate.variant.aliases where aliases[alias]?.contains(id) != true {
+            if aliases[alias]?.count ?? 0 < Shortlist.maxCandidates { aliases[alias, default: []].append(id) }
+        }
         guard candidate.node.siteName == site else { return }
         for alias in candidate.variant.aliases where ownAliases[alias] == nil { ownAliases[alias] = id }
     }
@@ -288,7 +295,8 @@ private struct RouteTable {
                 hasRetiredOffers: retired[id] != nil)
         }
         var routes = models
-        for (alias, id) in aliases.merging(ownAliases, uniquingKeysWith: { $1 }) where models[alias] == nil {
+        for (alias, id) in aliases.compactMapValues(\.first).merging(ownAliases, uniquingKeysWith: { $1 })
+        where models[alias] == nil {
             routes[alias] = models[id]
         }
         // The aliases of a retired offer last while another site has the model.

@@ -20,11 +20,15 @@ package struct DiscoveredModels {
     private let groups: Set<String>
     /// For each server, its names of the models that have an entry. A prefix offers none of them again, under other rules.
     private var claimed: [String: Set<String>] = [:]
+    /// See `NameHolders`.
+    private let holders: [String: String]
     private var room: Int
 
     /// - Parameter lists: the models of each server, by its URL.
-    package init(_ configuration: NodeConfiguration, lists: [String: [ListedModel]]) {
+    package init(_ configuration: NodeConfiguration, lists: [String: [ListedModel]], holders: [String: String]) {
         let configured = configuration.models
+        let unpaidNames = configured.filter { $0.paidPrefix == nil }.flatMap { $0.matches(in: lists).flatMap(\.names) }
+        self.holders = holders.merging(unpaidNames.map { ($0, NameHolders.otherPlace) }) { $1 }
         let plain = configured.filter { $0.discover == nil }
         // A site's own server may have several addresses, so a model's name there counts at all servers.
         let upstreamNames = plain.filter { !$0.backend.isHosted }.compactMap(\.backend.upstreamModel)
@@ -38,7 +42,7 @@ package struct DiscoveredModels {
             entries.append(entry)
             guard entry.discover != nil else { continue }
             let places = entry.backend.places
-            for listed in entry.backend.listURLs.flatMap({ lists[$0] ?? [] }) where entry.discovers(listed.names) {
+            for listed in entry.matches(in: lists) {
                 guard places.allSatisfy({ claimed[$0]?.isDisjoint(with: listed.names) ?? true }) else { continue }
                 claim(listed.names, at: places)
                 add(listed, like: entry)
@@ -51,7 +55,9 @@ package struct DiscoveredModels {
     }
 
     private mutating func add(_ listed: ListedModel, like entry: ModelConfiguration) {
-        let isFree = taken.isDisjoint(with: listed.names)
+        let isOfOthers =
+            entry.paidPrefix.map { prefix in listed.names.contains { holders[$0] ?? prefix != prefix } } ?? false
+        let isFree = taken.isDisjoint(with: listed.names) && !isOfOthers
         guard isFree || entry.prefix != nil, listed.parent.map(declared.contains) != true else { return }
         if isFree { taken.formUnion(listed.names) }
         guard let name = Self.isValid(listed.id) ? listed.id : makeName(for: listed.id) else {
@@ -98,6 +104,10 @@ extension ModelConfiguration {
     package func discovers(_ names: [String]) -> Bool {
         guard let discover else { return false }
         return names.contains { fnmatch(discover, $0, 0) == 0 }
+    }
+
+    fileprivate func matches(in lists: [String: [ListedModel]]) -> [ListedModel] {
+        backend.listURLs.flatMap { lists[$0] ?? [] }.filter { discovers($0.names) }
     }
 
     /// The entry of a model that this one has discovered.

@@ -9,7 +9,8 @@ extension NodeConfiguration {
     package var lastLists: [String: [ListedModel]] { ServerLists(directory: stateDirectory).current }
 
     package func offeredModels(by lists: [String: [ListedModel]]) -> [ModelConfiguration] {
-        DiscoveredModels(self, lists: lists).entries.filter { $0.discover == nil }
+        let holders = NameHolders(directory: stateDirectory).current
+        return DiscoveredModels(self, lists: lists, holders: holders).entries.filter { $0.discover == nil }
     }
 }
 

@@ -19,11 +19,13 @@ package final class ServerLists: Sendable {
         var hasChanged = false
     }
 
+    package let holders: NameHolders
     private let path: String
     private let state: Locked<State>
 
     /// An unreadable file counts as empty: the next poll replaces it.
     package init(directory: String) {
+        holders = NameHolders(directory: directory)
         path = "\(directory)/\(Self.fileName)"
         let bytes = (try? PublicFile.read(path, maximumBytes: Self.maxFileBytes)) ?? []
         state = Locked(State(lists: JSONCoding.decode([String: [ListedModel]].self, bytes) ?? [:]))
@@ -51,6 +53,9 @@ package final class ServerLists: Sendable {
         }
     }
 
+    /// Makes the next `takeChange` return true.
+    package func markChanged() { state.withLock { $0.hasChanged = true } }
+
     /// Returns `hasChanged`, and resets it.
     package func takeChange() -> Bool {
         state.withLock { state in
@@ -66,5 +71,6 @@ package final class ServerLists: Sendable {
             return state.lists
         }
         try SecretFile.write(path, JSONCoding.encode(lists) ?? [])
+        try holders.save()
     }
 }

@@ -60,7 +60,7 @@ extension OperationsCapability {
             if let probe = variant.probe { $0.object("probe") { describe(probe, &$0) } }
             $0.field("parent", variant.parent)
             $0.field("policy", variant.policy)
-            $0.field("restricted", variant.access.contains { !$0.rule.isEmpty })
+            $0.field("restricted", variant.isRestricted)
             $0.field("highAssurance", variant.highAssurance)
             $0.field("dataClasses", variant.dataClasses)
             $0.field("path", variant.path?.rawValue)

@@ -226,3 +226,8 @@ extension Variant {
     /// Whether its server needs no OpenAI route.
     public var takesOnlyTasks: Bool { endpoints != nil && capabilities.value == Capabilities.tasks.names }
 }
+
+extension Variant {
+    /// Whether access rules limit who may use it.
+    package var isRestricted: Bool { access.contains { !$0.rule.isEmpty } }
+}
