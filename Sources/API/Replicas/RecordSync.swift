@@ -107,7 +107,8 @@ package final class RecordSync: Sendable {
                     guard let changes = byKind[store.recordKind] else { continue }
                     do throws(StorageError) { try await store.apply(changes) } catch { failure = error }
                 }
-                (position, hasMore) = (page.end, page.hasMore)
+                position = page.end
+                hasMore = page.hasMore
             }
             if let failure { throw failure }
             state.withLock { [position] in $0.applied = position }

@@ -5,7 +5,7 @@ import OperatingSystem
 
 /// What a replica tells the others of itself, once a second.
 package struct ReplicaStatus: Codable, Sendable {
-    /// That of its `RecordSummary`.
+    /// The digest of the replica's `RecordSummary`.
     var digest: Int64
     /// A digest of each setting that should be the same at all replicas, by its name.
     package var settings: [String: String]

@@ -10,7 +10,7 @@ import Storage
 
 /// What the site's replicas share of access control, and what follows at this one from the others' changes.
 extension AccessCapability {
-    /// Stands in the audit log for whoever has made a change at another replica. That one's log has the name.
+    /// The audit log's actor for a change that was made at another replica. That replica's log names the person.
     private static let replicaActor = "another replica"
 
     func registerReplicatedState(in registry: inout Registry) {

@@ -105,7 +105,7 @@ package actor KeyDatabase {
     /// - Parameter evicted: the IDs of the keys evicted to make room.
     func insert(_ key: APIKey, insteadOf evicted: [String]) throws(StorageError) { try save([key], removing: evicted) }
 
-    /// Of a key that exists already, only the end and the owner's identity change.
+    /// Saves and deletes keys. For an existing key, only the expiry and the owner's identity change.
     func save(_ keys: [APIKey], removing removed: [String]) throws(StorageError) {
         try database.transaction { (database) throws(StorageError) in
             for key in keys { try Self.write(key, database) }

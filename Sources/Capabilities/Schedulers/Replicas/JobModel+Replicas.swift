@@ -9,7 +9,7 @@ struct JobReplicaState {
     var isFollower = false
     /// Whether another replica has said that it owns them.
     var hasOtherOwner = false
-    /// That of the record; nil if there never was one of the replicas. Only the model that leads a group has it.
+    /// The version of the replicas' record of the jobs; nil if there was none yet. Only the model that leads a group has it.
     var version: Custody.Version?
     /// The latest load here, with the arrivals that the others have yet to hear of.
     var ownLoad = RequestLoad()

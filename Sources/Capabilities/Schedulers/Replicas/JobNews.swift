@@ -14,7 +14,7 @@ struct JobNews: Codable, Sendable {
 
     struct Model: Codable, Sendable {
         let route: JobRoute?
-        /// Each arrival is told once.
+        /// The sender's load. Each arrival is in only one report.
         var load: RequestLoad
         /// The jobs that have requests of the sender, or may still be given one.
         let busy: Set<String>

@@ -12,7 +12,7 @@ package struct Custody: Codable, Sendable, Equatable {
 
         package init() {}
 
-        /// That of the jobs which a node has from before it became a replica.
+        /// The version of the jobs that a node submitted before it became a replica.
         package init(ofOwnJobsAt node: String) { owner = node }
 
         package static func < (left: Version, right: Version) -> Bool {
@@ -31,7 +31,7 @@ package struct Custody: Codable, Sendable, Equatable {
     }
 
     package let node: String
-    /// That of the record which this replica has.
+    /// The version of this replica's record of the jobs.
     package var version: Version
     package var fitness = Fitness.fit
     package private(set) var isOwner = false

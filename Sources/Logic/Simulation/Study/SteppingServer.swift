@@ -45,7 +45,7 @@ struct SteppingServer {
 
         var endsAt: Double { beganAt + secondsEach * Double(count) }
 
-        /// How many have ended or are under way at some time.
+        /// The number of steps that have begun by a time.
         func begunCount(at now: Double) -> Int { min(Int((now - beganAt) / secondsEach) + 1, count) }
     }
 

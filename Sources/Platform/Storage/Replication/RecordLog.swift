@@ -1,6 +1,6 @@
 /// The latest record of each thing that a site's replicas share, in the order in which this node has learned of them. It is `replicas.db`.
 ///
-/// Each change gets the next sequence number. So whoever follows the log only has to remember a number.
+/// Each change gets the next sequence number. A reader resumes from the last number that it has seen.
 public actor RecordLog {
     public struct Page: Codable, Sendable {
         public var records: [ReplicatedRecord] = []

@@ -2,7 +2,7 @@ import Trust
 
 /// One thing that all replicas of a site have, such as a key or a block.
 ///
-/// Of two records of one thing, the greater counts. The order is total, so replicas that have seen the same records agree, whatever the
+/// If two records have the same ID, the greater wins. The order is total, so replicas that have seen the same records agree, whatever the
 /// sequence in which they saw them.
 public struct ReplicatedRecord: Codable, Sendable, Comparable {
     /// The version of a removal that nothing undoes.

@@ -308,7 +308,8 @@ public struct ResponseScanner: Sendable {
     private mutating func take(_ text: UnsafeRawBufferPointer) {
         guard expectsValue else {
             if text.equals("error"), place == .root { hasErrorMember = true }
-            return member = member(named: text)
+            member = member(named: text)
+            return
         }
         if case .finish = member, let reason = Self.keyword(text) { finish = reason }
         member = .other
