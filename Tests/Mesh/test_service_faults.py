@@ -55,6 +55,7 @@ def test_no_error_has_the_key(sites):
     escaped = json.dumps(error(text)).replace("/", "\\/").encode()
     scripts = [
         *(answering(status, error(text)) for status in (200, 400, 401, 402, 403, 404, 429, 500)),
+        answering(200, error(text + " It quotes a long prompt." * 10_000)),
         lambda handler, _: handler.send("application/json", escaped, 400),
         lambda handler, _: handler.events([error(text, code=400)]),
         lambda handler, _: handler.events([chunk("One"), error(text)]),

@@ -74,15 +74,20 @@ struct Relay<Source: ResponseSource>: ~Copyable {
 
     // MARK: Non-streamed responses
 
+    /// A response that may be an error is read as far as any rejection, since it may quote the request.
+    private var maxBufferedBytes: Int {
+        if request.inFlight.tap.hasErrorMember { return RelayLimits.maxRejectionBytes }
+        return request.route == .speech ? 0 : RelayLimits.maxBufferedBodyBytes
+    }
+
     /// Buffers a small response and sends it with its head in one write. A large one, and audio, is forwarded as it arrives.
     @inline(never)
     private func relayBody(_ decorate: (any ResponseSink) -> Void) async -> Attempt {
         let announced = source.announcedLength
         request.inFlight.scratch.removeAll()
-        let limit = request.route == .speech ? 0 : RelayLimits.maxBufferedBodyBytes
         var isComplete = false
         do throws(TransportError) {
-            while request.inFlight.scratch.count <= limit {
+            while request.inFlight.scratch.count <= maxBufferedBytes {
                 guard let part = try await source.nextBodyPart(deadline: nextDeadline) else {
                     isComplete = true
                     break

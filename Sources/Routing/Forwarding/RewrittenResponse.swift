@@ -154,7 +154,7 @@ final class RewrittenResponse<Source: ResponseSource>: ResponseSource {
             return Array(self.buffer.readable)
         }
         // An error in place of the response is left to the relay, which needs its status.
-        let isError = buffer.count <= RelayLimits.maxBufferedBodyBytes && StreamFault(body: buffer.readable) != nil
+        let isError = buffer.count <= RelayLimits.maxRejectionBytes && StreamFault(body: buffer.readable) != nil
         buffer.release()
         for rewriter in rewriters where !isError {
             body = try await offLoop(.parsing(body.count + rewriter.heldBytes)) { [body] () throws(TransportError) in
