@@ -52,7 +52,7 @@ extension NodeAPI {
         let name = JSONScanner.text(bytes, in: range)
         let ownSite = "@\(meshState.me.site)"
         let model = name.hasSuffix(ownSite) ? String(name.dropLast(ownSite.count)) : name
-        while readiness.awaitsCatalogs, currentRoutes(of: model)?.isOffered(at: sites) != true {
+        while readiness.awaitsCatalogs, currentRoutes(of: model, for: nil)?.isOffered(at: sites) != true {
             await Alarm(loop: call.worker.loop).sleep(nanoseconds: 10_000_000)
         }
     }

@@ -80,8 +80,11 @@ package struct NodeProblem: Sendable {
     package let node: String
     package let what: String
     package let advice: String
+    /// The models whose loss it explains, if they are lost. They then get no findings of their own.
+    package let models: [String]
 
-    package init(_ name: String, at node: String, _ what: String, advice: String) {
+    package init(_ name: String, at node: String, _ what: String, advice: String, models: [String] = []) {
+        self.models = models
         self.name = name
         self.node = node
         self.what = what

@@ -3,6 +3,7 @@
 import contextlib
 import json
 import shlex
+import signal
 import socket
 import ssl
 import subprocess
@@ -16,6 +17,7 @@ from testkit.rigs.job_sites import Federation
 from testkit.rigs.lab import bearer
 from testkit.rigs.lone_node import SECONDS, lone_node
 from testkit.rigs.nodes import TOKENS, write_configuration
+from testkit.rigs.sudden_end import killed_at
 from testkit.stand_ins import first_gateway
 from testkit.stand_ins.connect_proxy import ConnectProxy
 from testkit.stand_ins.hosted_service import KEY, HostedService
@@ -129,7 +131,7 @@ def test_bad_input(file, start, key):
         ([f"{service.url}/else"], "no list of models"),
         ([json.loads(file.read_text())["listen"]["api"]], "this node itself"),
         ([service.url.replace("//", f"//me:{KEY}@")], "--key-file"),
-        ([f"{service.url}?key={KEY}"], "--key-file"),
+        ([f"{service.url}?key={KEY}#part"], "--key-file"),
         ([service.url, "--key-file", KEY], "cannot be read"),
         ([service.url, "--key-file", "-"], "is empty"),
         ([service.url, "--key-file", file], "more than a key"),
@@ -222,3 +224,38 @@ def test_first_gateways(node, start, key):
         first.models.append("later")
         await_answer(node, f"first/{first_gateway.MODEL}")
         wait_for("the new model", lambda: "later" in node.call(ME, "/mesh/catalog").text, SECONDS)
+
+
+def test_an_address_may_have_a_query_which_stays_secret(node, start):
+    secret = "made-up-code-0123456789"
+    service = start("/openai/deployments/chat")
+    service.listing = "none"
+    service.required = {}
+    service.query = f"api-version=2024-10-21&code={secret}"
+    node.path.chmod(0o644)
+    shown = add(node.path, f"{service.url}/chat/completions?{service.query}")
+    await_answer(node, "chat")
+    assert node.path.stat().st_mode & 0o007 == 0
+    service.refuse = lambda method: (400, {}) if method == "POST" else None
+    shown += node.ask(name="chat", headers=bearer(ME)).text
+    assert "code=[key]" in shown
+    shown += run("doctor", "--config", node.path).stdout + run("check", node.path).stdout + node.log
+    assert secret not in shown
+
+
+def test_it_says_whether_a_link_can_spend_the_key(file, start, key):
+    links = [{"federation": "north", "caFile": "north.pem", "offers": {"models": ["*"]}}]
+    file.write_text(json.dumps(json.loads(file.read_text()) | {"links": links}))
+    arguments = [start().url, "--key-file", key, "--dry-run"]
+    assert "no linked federation can spend the key" in add(file, *arguments)
+    assert "north can spend the key" in add(file, *arguments, "--offer", "federation")
+
+
+@pytest.mark.parametrize("renames", [2, 3])
+def test_the_next_command_deletes_the_key_of_a_killed_add(file, start, key, tmp_path, renames):
+    environment = killed_at("rename", renames, tmp_path)
+    command = [PROGRAM, "add", start().url, "--key-file", key, "--config", file]
+    assert subprocess.run(command, env=environment, capture_output=True).returncode == -signal.SIGKILL
+    assert list((tmp_path / "added-keys").iterdir())
+    run("remove", "nothing", "--config", file)
+    assert not list((tmp_path / "added-keys").iterdir())

@@ -6,6 +6,7 @@ import pytest
 
 from testkit.inference.server_stand_in import StandIn
 from testkit.processes import wait_for
+from testkit.rigs.harness import run
 from testkit.rigs.job_sites import OPERATOR, SECONDS, Federation
 from testkit.rigs.lone_node import entry
 from testkit.stand_ins.hosted_service import KEY, HostedService
@@ -84,7 +85,26 @@ def test_a_private_service_that_fails_is_no_finding_elsewhere(sites, service):
     service.required = {"Authorization": "Bearer another"}
     sites.a.reload()
     sites.b.await_state("failed", "unique")
-    assert findings(sites.a) and not findings(sites.b)
+    [finding] = findings(sites.a)
+    assert (finding["name"], finding["level"]) == ("account", "fail") and "refuses the site's own key" in finding["what"]
+    assert not findings(sites.b)
+
+
+def test_a_shared_service_that_fails_is_one_finding_elsewhere(sites, service):
+    sites.a.reload(models=[paid(service, discover="*", prefix="paid/")])
+    sites.b.await_state("running", "unique")
+    service.required = {"Authorization": "Bearer another"}
+    sites.a.reload()
+    sites.b.await_state("failed", "unique")
+    [finding] = [finding for finding in sites.b.read("/mesh/health")["findings"] if finding["models"]]
+    assert len(finding["models"]) == len(service.models) and finding["alert"] == "modelLost"
+
+
+def test_add_names_what_it_leaves_alone(sites, service, tmp_path):
+    (tmp_path / "key").write_text(KEY)
+    result = run("add", service.url, "--key-file", tmp_path / "key", "--name", "paid", "--config", sites.a.path)
+    assert "that have them: coder, nickname, own." in result.stdout, result.stdout + result.stderr
+    assert "the node offers paid/coder, paid/nickname, paid/own, unique" in result.stdout
 
 
 def test_the_list_is_read_on_demand_alone(sites, service, server):

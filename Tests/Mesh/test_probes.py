@@ -256,3 +256,15 @@ def test_a_probe_takes_nothing_of_a_turn_while_another_model_waits(tmp_path, ser
         questions = len(ollama.probes)
         turn_is_over.set()
         assert (first.result().status_code, second.result().status_code, questions) == (200, 200, 1)
+
+
+def test_a_blocked_model_is_not_probed(tmp_path, server):
+    vllm = server()
+    vllm.is_ready = False
+    with lone_node(tmp_path, models=[entry(vllm)]) as node:
+        node.run("block", "model", "m", "--reason", "a test")
+        vllm.is_ready = True
+        await_polls(vllm)
+        assert not vllm.probes
+        node.run("unblock", "model", "m")
+        wait_for("a probe", lambda: vllm.probes, SECONDS)

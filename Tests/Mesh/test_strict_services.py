@@ -6,7 +6,7 @@ import re
 import pytest
 
 from testkit.inference.server_stand_in import CONTEXT_TOKENS, USAGE, chunk, completion
-from testkit.rigs.lone_node import lone_node
+from testkit.rigs.lone_node import entry, lone_node
 from testkit.rigs.paid_service import CHAT, MESSAGES, RESPONSES, TOKEN_LIMIT, WAYS, ask, paid_sites
 from testkit.rigs.pair import events_of
 
@@ -157,3 +157,72 @@ def test_ollama_cuts_no_prompt_whatever_its_words(tmp_path, words, expected):
         node.await_state("running")
         answer = node.ask("a " * (CONTEXT_TOKENS + 1))
         assert answer.status_code == 400 and expected in answer.text and not node.server.generated
+
+
+SIGNATURE = {"google": {"thought_signature": "Cv+/QAdHtim9pZ25hdHVyZQ=="}}
+
+
+def call_with_signature(handler, body):
+    function = {"name": "f", "arguments": "{}"}
+    message = {"tool_calls": [{"index": 0, "id": "c1", "function": function, "extra_content": SIGNATURE}]}
+    if body.get("stream"):
+        handler.events([{"choices": [{"index": 0, "delta": message, "finish_reason": "tool_calls"}]}, "[DONE]"])
+    else:
+        handler.answer(200, completion(choices=[{"message": message, "finish_reason": "tool_calls"}]))
+
+
+def test_a_calls_signature_returns_in_the_next_turn(sites):
+    sites.service.script = call_with_signature
+    for api, stream in TRANSLATED_WAYS:
+        call_id = re.search(r'"(c1[A-Za-z0-9_-]*)"', ask(sites.a, api, stream).text)[1]
+        ask(sites.a, api, stream, **json.loads(json.dumps(HISTORY[api]).replace(CALL_ID, call_id)))
+        _, turn, result = sites.service.generated[-1]["messages"]
+        assert turn["tool_calls"][0]["extra_content"] == SIGNATURE
+        assert turn["tool_calls"][0]["id"] == result["tool_call_id"] == "c1"
+
+
+def test_a_model_that_has_only_the_responses_route_gets_responses(sites):
+    def script(handler, body):
+        if handler.path == CHAT:
+            handler.refuse(404, "This model is only supported in v1/responses and not in v1/chat/completions.")
+        elif body["input"] == "wrong":
+            handler.refuse(400, "The input is wrong.")
+        else:
+            handler.answer(200, {"id": "resp_1", "object": "response", "status": "completed", "output": ["native"]})
+
+    sites.service.routes.add(RESPONSES)
+    sites.service.script = script
+    for node in (sites.a, sites.b):
+        assert "native" in ask(node, RESPONSES, False).text
+    assert "The input is wrong." in ask(sites.a, RESPONSES, False, input="wrong").text
+    assert ["input" in body for body in sites.service.generated] == [False, True, True, True]
+
+
+def cache_findings(node):
+    return [finding["what"] for finding in node.read("/mesh/health")["findings"] if finding["name"] == "cache"]
+
+
+def test_a_salt_that_is_refused_is_dropped_with_a_finding(tmp_path):
+    def script(handler, body):
+        if "cache_salt" in body or "wrong" in body:
+            handler.refuse(400, f"cannot take {json.dumps(body)}")
+        else:
+            handler.answer(200, completion())
+
+    with lone_node(tmp_path) as node:
+        node.server.script = script
+        node.await_state("running")
+        assert node.ask(wrong=True).status_code == 400 and not cache_findings(node)
+        node.server.generated.clear()
+        assert node.ask().is_success and node.ask().is_success
+        assert ["cache_salt" in body for body in node.server.generated] == [True, False, False]
+        [finding] = cache_findings(node)
+        assert "share the prompt cache of m" in finding
+
+
+def test_a_private_cache_that_the_server_lacks_is_a_finding(tmp_path):
+    with lone_node(tmp_path, "ollama") as node:
+        node.await_state("running")
+        assert not cache_findings(node)
+        node.configure(models=[entry(node.server, promptCache="user")])
+        assert cache_findings(node)

@@ -130,12 +130,26 @@ extension NodeAPI {
     }
 
     /// The candidates that a name currently stands for: those of a model, or of all members of a group.
-    package func currentRoutes(of name: String) -> ModelRoutes? {
-        currentModel(name) ?? group(called: name, for: nil).map { combined(members(of: $0), as: $0.name) }
+    ///
+    /// - Parameter user: asked only if the name is that of a model which not everybody may use.
+    package func currentRoutes(of name: String, for user: @autoclosure () -> RequestUser?) -> ModelRoutes? {
+        let model = currentModel(name)
+        if let model, !model.isRestricted { return model }
+        let user = model == nil ? nil : user()
+        if let group = group(called: name, for: user) { return combined(members(of: group), as: group.name) }
+        return routes(of: name, for: user) ?? model
+    }
+
+    package func isGroup(_ name: String, for user: RequestUser?) -> Bool { group(called: name, for: user) != nil }
+
+    /// The candidates of all members of a group, also if a model has its name.
+    package func currentRoutes(ofGroup name: String) -> ModelRoutes? {
+        let group = policy.current.modelGroups[name].map { ModelGroup(name: name, memberNames: $0, site: nil) }
+        return group.map { combined(members(of: $0), as: name) }
     }
 
     /// The model that a name currently resolves to.
-    func currentModel(_ name: String) -> ModelRoutes? {
+    package func currentModel(_ name: String) -> ModelRoutes? {
         routes(of: name) ?? (try? successor(of: meshState.policies.aliases[name] ?? name, at: nil))?.routes
     }
 

@@ -112,7 +112,11 @@ package final class BackendsCapability: Capability {
             for problem in self.outdatedFunctions?.problems ?? [] { health.add(problem) }
         }
         registry.problems.append {
-            ServerProblems(models: self.meshState.localModels.filter { !$0.isAdapter }, node: self.meshState.me.node).all
+            let entries = self.activeConfiguration.withLock { $0.configuration }.models
+            return ServerProblems(
+                models: self.meshState.localModels.filter { !$0.isAdapter }, node: self.meshState.me.node,
+                demandingPrivateCaches: Set(entries.filter(\.demandsPrivateCache).map(\.id))
+            ).all
         }
         registry.readinessChecks.append {
             let remaining = self.unprobed.withLock { $0.count }
@@ -179,6 +183,9 @@ package final class BackendsCapability: Capability {
             return servers
         }
         if lists.takeChange() { serveListedModels() }
+        do { try lists.holders.saveChanges() } catch {
+            log.warnThrottled("names", "cannot store the models' names: reason=\(error)")
+        }
         guard !polled.isEmpty else { return }
         Task {
             await publishModels()
@@ -270,6 +277,8 @@ package final class BackendsCapability: Capability {
     // MARK: Client certificates, and others' names
 
     private static let checkNanoseconds: UInt64 = 2_000_000_000
+    /// For a node without a paid service, where no name is at stake yet.
+    private static let checksPerRecordOfNames = 5
 
     private var outdatedCertificates: [RenewableTLS] {
         activeConfiguration.withLock { $0.backends }.tlsContexts.filter(\.isOutdated)
@@ -278,23 +287,26 @@ package final class BackendsCapability: Capability {
     private func watchCertificatesAndNames() {
         workers[0].spawn { context in
             let alarm = Alarm(loop: context.loop)
-            while true {
+            for round in 1... {
                 await alarm.sleep(nanoseconds: Self.checkNanoseconds)
-                self.recordNames(for: self.activeConfiguration.withLock { $0.declared })
-                if !self.outdatedCertificates.isEmpty || self.lists.hasChanged { Signals.requestRefresh() }
+                let declared = self.activeConfiguration.withLock { $0.declared }
+                if round % Self.checksPerRecordOfNames == 0 || declared.models.contains(where: { $0.paidPrefix != nil }) {
+                    self.recordNames(for: declared)
+                }
+                let hasNews = self.lists.hasChanged || self.lists.holders.isUnsaved
+                if !self.outdatedCertificates.isEmpty || hasNews { Signals.requestRefresh() }
             }
         }
     }
 
-    /// Notes the names that the paid services of a configuration must leave alone.
+    /// Notes the names that the paid services of a configuration must leave alone, and those that are added later.
     private func recordNames(for configuration: NodeConfiguration) {
         let prefixes = Set(configuration.models.compactMap(\.paidPrefix))
-        guard !prefixes.isEmpty else { return }
         // The view may still have the models of an entry that has just been removed.
         let served = activeConfiguration.withLock { $0.declared }.models.compactMap(\.paidPrefix)
         let offers = meshState.view.nameOffers(prefixes: prefixes.union(served), site: meshState.me.siteName)
         let lasting = offers.filter { $0.holder == NameHolders.otherPlace || prefixes.contains($0.holder) }
-        if lists.holders.record(lasting, prefixes: prefixes) { lists.markChanged() }
+        if lists.holders.record(lasting, prefixes: prefixes), !prefixes.isEmpty { lists.markChanged() }
     }
 
     private func renewClientCertificates() {
@@ -386,9 +398,12 @@ package final class BackendsCapability: Capability {
         _ server: InferenceServer, _ models: [LocalModel], on worker: Worker, _ follower: HealthPoller.Follower? = nil,
         onProbed: @escaping @Sendable () -> Void
     ) -> HealthPoller {
+        let probes = ServerProber.Policy(isAutomatic: configuration.health.probes) { [meshState] in
+            meshState.isBlocked(model: $0)
+        }
         let poller = HealthPoller(
             server: server, models: models, interval: nanoseconds(configuration.health.intervalSeconds),
-            timeout: nanoseconds(configuration.health.timeoutSeconds), workers: workers, probes: configuration.health.probes,
+            timeout: nanoseconds(configuration.health.timeoutSeconds), workers: workers, probes: probes,
             follower: follower
         ) {
             Task {

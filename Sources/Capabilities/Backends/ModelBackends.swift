@@ -1,4 +1,5 @@
 import BackendsSettings
+import Base
 import Configuration
 import Gossip
 import LocalModels
@@ -124,7 +125,7 @@ package struct ModelBackends: Sendable {
             let token = "\(server.tokenFile ?? "") \(server.tokenCommand.map { "\($0)" } ?? "")"
             let key = "openai \(server.url) \(server.keyFile ?? "") \(server.keyEnvironment ?? "") \(token) \(server.tls)"
             return (
-                "\(key) \(server.isExact) \(server.isHosted) \(server.headers)",
+                "\(key) \(server.isExact) \(server.isHosted) \(server.headers) \(server.queries[server.url]?.text ?? "")",
                 { () throws(CommandFailure) in
                     try makeServer(
                         server.url, credential: ServerCredential(log: log, proxy: proxy).of(server), tls: server.tls,
@@ -155,6 +156,8 @@ package struct ModelBackends: Sendable {
         }
     }
 
+    private static let chatRoute = "/chat/completions"
+
     private static func makeServer(
         _ url: String, credential: Credential?, tls files: ServerTLS, proxy: HTTPProxy?, openAI: OpenAIBackend? = nil,
         gateway: FirstBackend? = nil,
@@ -178,11 +181,15 @@ package struct ModelBackends: Sendable {
         let firstGateway = gateway.map {
             FirstGateway(path: path, version: $0.gatewayVersion)
         }
-        let isExact = openAI?.isExact == true
+        let query = openAI?.queries[url]
+        // Azure's portal gives the whole address of this route, with a query and without /v1.
+        let isWholeAddress = query != nil && path.hasSuffix(chatRoute)
+        let isExact = openAI?.isExact == true || isWholeAddress
         let isHosted = openAI?.isHosted == true
         if firstGateway == nil, !isExact { path = path.withoutRoute }
+        if isExact, path.hasSuffix(chatRoute) { path.removeLast(chatRoute.count) }
         let server = InferenceServer(
-            upstream: upstream, basePath: firstGateway?.basePath ?? path, isExact: isExact,
+            upstream: upstream, basePath: firstGateway?.basePath ?? path, isExact: isExact, query: query,
             headers: (openAI?.headers ?? gateway?.headers)?.fixed(isHosted: isHosted), isHosted: isHosted,
             credential: credential,
             gateway: firstGateway

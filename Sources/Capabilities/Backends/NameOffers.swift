@@ -14,6 +14,8 @@ extension RoutingView {
             let isOwn = candidate.node.siteName == site
             // What is private changes nothing for others.
             if !isOwn, variant.path == .peer, variant.isRestricted { return [] }
+            // A replica may have a paid service a little earlier than this node.
+            if isOwn, variant.path == .peer, prefixes.isEmpty { return [] }
             let prefix = isOwn ? prefixes.sorted().last { prefix in names.contains { $0.hasPrefix(prefix) } } : nil
             return names.map { ($0, prefix ?? NameHolders.otherPlace) }
         }

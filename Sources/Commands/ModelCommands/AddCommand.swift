@@ -19,6 +19,8 @@ package enum AddCommand {
         var waitSeconds: Int?
         /// Runs once the node has the entry, and the file is free for other commands.
         var onReloaded: () -> Void = {}
+        /// Set if what there is to say is known only once the change is saved.
+        var complete: (() -> Addition)?
     }
 
     package static func run(_ invocation: Invocation, checks: any NodeChecks) throws(CommandFailure) {
@@ -29,8 +31,9 @@ package enum AddCommand {
     private static func add(_ invocation: Invocation, checks: any NodeChecks) throws(CommandFailure) -> Addition? {
         let source = invocation.positional(AddOptions.source) ?? ""
         var change = try NodeFileChange(invocation, checks: checks)
-        let addition = try add(source, to: &change)
+        let begun = try add(source, to: &change)
         let outcome = try change.commit()
+        let addition = begun.complete?() ?? begun
         for note in addition.notes {
             // The output of a dry run can be pasted into a file.
             change.isDryRun ? Output.note(note) : Output.write("- \(note)\n")

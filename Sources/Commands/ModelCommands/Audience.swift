@@ -39,6 +39,8 @@ struct Audience {
         return operators.first { $0.sha256 == digest }?.name
     }
 
+    var hasSeveralUsers: Bool { users.count != 1 }
+
     /// Its part of an entry.
     var settings: [Setting] {
         let policy = scope == .federation ? [] : [Setting("policy", "local")]

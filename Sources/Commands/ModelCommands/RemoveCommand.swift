@@ -10,7 +10,7 @@ import OperatingSystem
 /// `meshnode remove`: takes a model, a service, a group or a shared job out of a node's file.
 package enum RemoveCommand {
     package static func run(_ invocation: Invocation, checks: any NodeChecks) throws(CommandFailure) {
-        let name = invocation.positional(AddOptions.removed) ?? ""
+        let name = SecretQuery.split(invocation.positional(AddOptions.removed) ?? "").address
         var change = try NodeFileChange(invocation, checks: checks)
         let before = change.configuration
         try remove(name, from: &change)

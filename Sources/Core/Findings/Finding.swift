@@ -19,6 +19,12 @@ package struct Finding: Codable, Equatable, Sendable {
     package var site: String?
     package var node: String?
     package var model: String?
+    /// The models of a cause that touches several.
+    package var models: [String]?
+    /// Those of `models` that no site has left.
+    package var lostModels: [String]?
+    /// Whether it says only that a model is down to its last site, or to none.
+    var lacksSites: Bool?
     /// When the problem began, in RFC 3339 format.
     package var since: String?
     /// Requests that failed because of it in the last 15 minutes, or that have waited. `users` counts the users affected.
@@ -41,6 +47,8 @@ package struct Finding: Codable, Equatable, Sendable {
     package static func fail(_ name: String, _ what: String, _ advice: String? = nil) -> Finding {
         Finding(level: .fail, name: name, what: what, advice: advice)
     }
+
+    package var affectedModels: [String] { models ?? model.map { [$0] } ?? [] }
 
     /// Returns a copy that names the affected site, node and model.
     package func about(

@@ -302,7 +302,7 @@ extension MeshFindings {
                 brokenBackend(model.id, at: $0)
             }
             guard !usable.isEmpty else {
-                findings.append(lostModel(model).affecting(total))
+                findings.append(lostModel(model).affecting(total).lackingSites)
                 continue
             }
             let sites = Set(usable.map(\.site))
@@ -316,9 +316,10 @@ extension MeshFindings {
             } else if let finding = longQueue(of: model.id, load) {
                 findings.append(finding.about(model: model.id))
             }
-            if sites.count == 1 { findings += lastSite(model, usable[0].site) }
+            if sites.count == 1 { findings += lastSite(model, usable[0].site).map(\.lackingSites) }
         }
-        return findings + Dictionary(grouping: failing) { $0.site ?? "" }.sorted { $0.key < $1.key }.map(failingSite)
+        return joiningOutages(in: findings)
+            + Dictionary(grouping: failing) { $0.site ?? "" }.sorted { $0.key < $1.key }.map(failingSite)
     }
 
     private func longQueue(of model: String, _ load: ModelLoads) -> Finding? {
@@ -349,7 +350,8 @@ extension MeshFindings {
     private func brokenBackend(_ model: String, at place: CatalogResponse.Site) -> Finding {
         let reason = place.stateReason.map { ": \($0)" } ?? ""
         return .warn(
-            "backend", "\(model) is \(place.state) at \(place.name)\(reason)", "check its server: meshnode doctor, there"
+            "backend", "\(model) is \(place.state) at \(place.name)\(reason)",
+            Self.advice(onBrokenBackend: place.stateReason)
         ).about(site: place.site, node: place.node, model: model, since: since(place.site, place.node, model))
     }
 
@@ -433,6 +435,12 @@ extension RequestCounts {
 }
 
 extension Finding {
+    fileprivate var lackingSites: Finding {
+        var copy = self
+        copy.lacksSites = true
+        return copy
+    }
+
     fileprivate func affecting(_ counts: RequestCounts) -> Finding {
         var copy = self
         if counts.failures > 0 { (copy.requests, copy.users) = (counts.failures, counts.users) }

@@ -35,17 +35,22 @@ package struct ServerPaths: Sendable {
     package let base: String
     /// What takes the place of `/v1`.
     package let api: String
+    package let query: SecretQuery?
 
     /// - Parameter isExact: whether OpenAI's routes follow `base` without `/v1`.
-    package init(base: String, isExact: Bool) {
+    package init(base: String, isExact: Bool, query: SecretQuery? = nil) {
         self.base = base
+        self.query = query
         api = isExact ? base : base + "/v1"
     }
 
     /// The whole path of a route such as `/v1/models`.
-    package func target(_ route: String) -> String {
+    package func path(_ route: String) -> String {
         route.hasPrefix("/v1/") ? api + route.dropFirst("/v1".count) : base + route
     }
+
+    /// What a request for a route names: its path, and the address's query.
+    package func target(_ route: String) -> String { query?.appended(to: path(route)) ?? path(route) }
 }
 
 /// A profile's way to its server.

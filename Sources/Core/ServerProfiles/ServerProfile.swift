@@ -100,7 +100,7 @@ package enum ServerKinds {
     /// The kinds that a poll recognizes, in the order in which it tries them. A gateway is named by the configuration instead.
     static let all: [any ServerProfile] = [
         VLLM(), SGLang(), LlamaCpp(), Ollama(), LiteLLM(), TextEmbeddingsInference(), TensorRTLLM(), LMStudio(),
-        SMG(), Dynamo(), LLMD(), SimulatedServer(),
+        LlamaSwap(), SMG(), Dynamo(), LLMD(), SimulatedServer(),
     ]
 
     private static let byName = Dictionary(

@@ -41,6 +41,11 @@ package struct Fallbacks: OptionSet, Sendable {
     package static let unsignedCalls = Fallbacks(rawValue: 256)
     /// IDs of tool calls other than nine letters or digits.
     package static let callIDs = Fallbacks(rawValue: 512)
+    /// Gemini's signatures of tool calls.
+    package static let callSignatures = Fallbacks(rawValue: 1024)
+    package static let cacheSalt = Fallbacks(rawValue: 2048)
+    /// Chat completions as a whole, for a model that has only the Responses route.
+    package static let chatRoute = Fallbacks(rawValue: 4096)
 }
 
 /// How to make a server continue an assistant's text.

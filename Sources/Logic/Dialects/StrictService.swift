@@ -4,13 +4,13 @@ import Base
 ///
 /// An edit that has helped is remembered for all users. So a malformed value is left as it is: its request must go on failing.
 package enum StrictService {
-    package static let edits: Fallbacks = [.limitName, .thoughts, .streamOptions, .unsignedCalls, .callIDs]
+    package static let edits: Fallbacks = [.limitName, .thoughts, .streamOptions, .unsignedCalls, .callIDs, .callSignatures]
 
     /// The words by which a refusal asks for an edit, in lower case.
     private static let requests: [(words: [String], edit: Fallbacks)] = [
         (["max_tokens", "max_completion_tokens"], .limitName), (["reasoning_content"], .thoughts),
         (["stream_options"], .streamOptions), (["thought_signature"], .unsignedCalls),
-        (["tool call id", "length of 9"], .callIDs),
+        (["tool call id", "length of 9"], .callIDs), (["extra_content"], .callSignatures),
     ]
     private static let thoughtFields: Set<String> = ["reasoning_content", "reasoning"]
     /// What Google documents for calls whose signature is not known.
@@ -33,7 +33,9 @@ package enum StrictService {
         if edits.contains(.streamOptions), asksOnlyForUsage, chat["stream"]?.truth == true {
             edited = (edited ?? chat).without(["stream_options"])
         }
-        guard !edits.isDisjoint(with: [.thoughts, .unsignedCalls, .callIDs]), let messages = chat["messages"]?.items else {
+        guard !edits.isDisjoint(with: [.thoughts, .unsignedCalls, .callIDs, .callSignatures]),
+            let messages = chat["messages"]?.items
+        else {
             return edited
         }
         let editedMessages = messages.map { apply(edits, toMessage: $0) }
@@ -50,10 +52,10 @@ package enum StrictService {
         guard let originalCalls = message["tool_calls"]?.items, !originalCalls.isEmpty else { return message }
         var calls = originalCalls
         if edits.contains(.callIDs) { calls = calls.map { shorteningID("id", in: $0) } }
+        if edits.contains(.callSignatures) { calls = calls.map { $0.without(["extra_content"]) } }
         // Only the first call of a turn has a signature.
         if edits.contains(.unsignedCalls), calls[0]["extra_content"] == nil {
-            let signature = WireValue.members(["thought_signature": .string(placeholderSignature)])
-            calls[0] = calls[0].with("extra_content", .members(["google": signature]))
+            calls[0] = CallSignature.adding(placeholderSignature, to: calls[0])
         }
         return calls == originalCalls ? message : message.with("tool_calls", .list(calls))
     }

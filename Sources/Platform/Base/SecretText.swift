@@ -49,10 +49,6 @@ public enum SecretText {
     }
 }
 
-extension String {
-    package func hiding(key: String) -> String { String(decoding: Array(utf8).hiding(key: key), as: UTF8.self) }
-}
-
 extension [UInt8] {
     /// Shorter keys are placeholders such as `none`, which may be ordinary words of the text.
     private static let minHiddenKeyLength = 8

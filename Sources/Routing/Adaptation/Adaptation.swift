@@ -28,6 +28,7 @@ extension InferenceRequest {
     /// - Returns: false if the error stands.
     /// - Throws: if the model cannot do what the request needs.
     func adapt(after error: ServerError, by model: LocalModel) async throws(RoutingFailure) -> Bool {
+        if useResponsesRoute(ifAskedBy: error) { return true }
         guard [400, 422, 500, 501].contains(error.status), !error.isEndpointFault else { return false }
         if await translateInstead(for: model) { return true }
         let isOverflow = error.cause == .promptTooLong
@@ -37,7 +38,34 @@ extension InferenceRequest {
             attempt.adaptation?.trial.insert(.messageOrder)
             return true
         }
-        return try await applyFallback(after: error.body, by: model)
+        if try await applyFallback(after: error.body, by: model) { return true }
+        return !isOverflow && dropSalt(ifAskedBy: error)
+    }
+
+    /// Takes back the translation for a model that has only the Responses route.
+    private func useResponsesRoute(ifAskedBy error: ServerError) -> Bool {
+        guard route == .responses, attempt.form.route == .chat, let adaptation = attempt.adaptation,
+            [400, 404].contains(error.status), !adaptation.tried.contains(.chatRoute),
+            Self.words(of: error.body).contains("only supported in v1/responses")
+        else { return false }
+        adaptation.tried.insert(.chatRoute)
+        adaptation.trial = .chatRoute
+        let salt = attempt.form.salt
+        attempt.form = form
+        attempt.form.salt = salt
+        attempt.form.removals = removals
+        return true
+    }
+
+    /// This is the last resort, because an error may name the salt only by quoting the request.
+    private func dropSalt(ifAskedBy error: ServerError) -> Bool {
+        guard attempt.form.salt != nil, attempt.form.saltRange == nil, error.status < 500,
+            Self.words(of: error.body).contains("cache_salt")
+        else { return false }
+        attempt.form.salt = nil
+        if attempt.adaptation == nil { attempt.adaptation = Adaptation() }
+        attempt.adaptation?.trial.insert(.cacheSalt)
+        return true
     }
 
     /// Translates a request that the server's native route has not taken. Servers are stricter there than with chat completions.
@@ -46,7 +74,8 @@ extension InferenceRequest {
     func translateInstead(for model: LocalModel) async -> Bool {
         // Counting by translation would generate, without a slot.
         guard attempt.form.route.isTranslated, needsSlot else { return false }
-        return (try? await translate(for: model)) != nil
+        guard (try? await translate(for: model)) != nil else { return false }
+        return attempt.form.route == .chat
     }
 
     /// Translates the request to chat completions.
@@ -68,6 +97,7 @@ extension InferenceRequest {
             let translation: Translation
             do throws(TranslationError) {
                 if isFromPeer { try UnsupportedFields.check(request, kind) }
+                if route == .responses, traits.fallbacks.contains(.chatRoute) { return nil }
                 if unlessNative, model.acceptsNatively(root, route) { return nil }
                 let named = isForGroup ? root.with("model", .string(model.id)) : root
                 translation = try Translation.of(named, kind, requestID: requestID, traits)

@@ -101,8 +101,8 @@ extension StreamFault {
     }
 
     /// The fault without the key of its server. An event that quotes the key is written anew.
-    func hiding(_ credential: Credential?) -> StreamFault {
-        guard let hiddenBody = credential?.hidingKey(in: body), hiddenBody != body else { return self }
+    func hidingSecrets(of server: InferenceServer?) -> StreamFault {
+        guard let hiddenBody = server?.hidingSecrets(in: body), hiddenBody != body else { return self }
         var hidden = hiddenBody.withUnsafeBytes { StreamFault(body: $0) } ?? .aborted
         hidden.endsStreamIn = []
         return hidden

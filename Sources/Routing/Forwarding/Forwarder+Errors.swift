@@ -138,8 +138,7 @@ extension Forwarder {
     }
 
     private func readError(_ connection: HTTPClientConnection, of server: InferenceServer) async -> [UInt8] {
-        let body = await drain(connection, limit: RelayLimits.maxErrorBytes)
-        return server.credential?.hidingKey(in: body) ?? body
+        server.hidingSecrets(in: await drain(connection, limit: RelayLimits.maxErrorBytes))
     }
 
     /// Tells the operators that a server refuses the site's account. Its words are for them alone.

@@ -30,7 +30,7 @@ extension Relay {
             }
         }
         let isCut = error.body.count >= limit
-        if let credential = server?.credential { error.body = credential.hidingKey(in: error.body) }
+        if let server { error.body = server.hidingSecrets(in: error.body) }
         if isCut { error.shorten() }
         if server != nil, let refusal = CertificateRefusal(status: error.status, body: error.body) {
             error.blameSite(site, for: refusal)
@@ -122,6 +122,14 @@ extension Relay {
         request.inFlight.tap.hasErrorMember && source.status == 200 && StreamFault(body: body) != nil
     }
 
+    /// The same for the start of a response that is too long to hold.
+    @inline(never)
+    func beginsWithError(_ start: UnsafeRawBufferPointer) -> Bool {
+        guard request.inFlight.tap.hasErrorMember, source.status == 200 else { return false }
+        let compact = start.lazy.filter { $0 > UInt8(ascii: " ") }
+        return [#"{"error":{"#, #"{"error":""#].contains { compact.starts(with: $0.utf8) }
+    }
+
     @inline(never)
     func rejectError(in body: UnsafeRawBufferPointer, _ decorate: (any ResponseSink) -> Void) async -> Attempt {
         await reject(StreamFault(body: body) ?? .aborted, decorate)
@@ -130,7 +138,7 @@ extension Relay {
     /// Handles a fault at the beginning of a stream, or in a whole response, like an error response.
     @inline(never)
     private func reject(_ reported: StreamFault, _ decorate: (any ResponseSink) -> Void) async -> Attempt {
-        let fault = reported.hiding(server?.credential)
+        let fault = reported.hidingSecrets(of: server)
         request.inFlight.scratch.removeAll()
         retract()
         await adoptHistory(of: fault)
@@ -190,7 +198,7 @@ extension Relay {
     /// Ends a stream at a fault that it has reported itself.
     @inline(never)
     func interrupt(_ stream: EventCutter, at reported: StreamFault) async -> Attempt {
-        let fault = reported.hiding(server?.credential)
+        let fault = reported.hidingSecrets(of: server)
         await adoptHistory(of: fault)
         let broken = StreamBreak(fault, site: site)
         guard fault.endsStreamIn.contains(dialect) else { return await interrupt(stream, broken) }

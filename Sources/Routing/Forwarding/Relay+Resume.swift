@@ -25,7 +25,7 @@ extension Relay {
                 if partial.hasText { source.didReceiveText() }
                 if partial.isFinished { source.didReceiveLastChunk() }
                 do throws(TransportError) { try await send(partial) } catch { return .clientGone }
-                if let fault = fault?.hiding(server?.credential) {
+                if let fault = fault?.hidingSecrets(of: server) {
                     await adoptHistory(of: fault)
                     return streamBroke(partial, StreamBreak(fault, site: site))
                 }

@@ -112,6 +112,10 @@ struct Relay<Source: ResponseSource>: ~Copyable {
                 request.inFlight.scratch.removeAll()
                 return failure
             }
+        } else if beginsWithError(request.inFlight.scratch.readable) {
+            request.inFlight.scratch.removeAll()
+            request.sink.retractResponse()
+            return failed(TransportError(.limitExceeded, "its server has sent an error that is too long to read"))
         } else {
             request.sink.endFields(announced.map { .length($0) } ?? .streamed)
         }

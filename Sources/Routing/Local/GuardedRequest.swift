@@ -104,8 +104,7 @@ private struct GuardedRequest {
         case .fits: return false
         case .tooLong: return true
         case .unknown:
-            let body = server.credential?.hidingKey(in: response.body) ?? response.body
-            throw RoutingFailure(ServerError(status: response.status, body: body), .badRequest, site: site)
+            throw RoutingFailure(ServerError(status: response.status, body: response.body), .badRequest, site: site)
         }
     }
 

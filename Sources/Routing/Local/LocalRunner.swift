@@ -1,5 +1,6 @@
 import APITypes
 import Base
+import Dialects
 import Gossip
 import LocalModels
 import Scaling
@@ -111,7 +112,7 @@ public final class LocalRunner: Sendable {
         _ request: InferenceRequest, _ model: LocalModel, _ slot: consuming Slot, queues: Bool,
         fields: (any ResponseSink) -> Void
     ) async -> Attempt {
-        let attempt: Attempt
+        var attempt: Attempt
         beginRun(of: request, by: model, queues: queues)
         if request.mayNeedAdapting(to: model), let failure = await adapt(request, to: model) {
             attempt = .failed(failure)
@@ -119,6 +120,9 @@ public final class LocalRunner: Sendable {
             attempt = await callBackend(model, slot, request, queues: queues, fields: fields)
         } else {
             attempt = await countByGenerating(request, model, fields: fields)
+        }
+        if request.attempt.hasLoweredLimit != nil {
+            attempt = await retryWhileBusy(after: attempt, request, model, queues: queues, fields: fields)
         }
         endRun(of: request, by: model, attempt)
         return attempt
@@ -128,7 +132,9 @@ public final class LocalRunner: Sendable {
     private func beginRun(of request: InferenceRequest, by model: LocalModel, queues: Bool) {
         request.attempt.model = model
         if !request.removals.isEmpty { request.attempt.form.removals = request.removals }
-        if case let scope = model.served.variant.promptCache, scope != .all, request.route != .tasks {
+        if case let scope = model.served.variant.promptCache, scope != .all, request.route != .tasks,
+            !model.refused.contains(.cacheSalt)
+        {
             request.attempt.form.salt = request.cacheSalt(in: scope, at: state.me, secret: cacheSecret)
         }
         request.attempt.parameters = recorder.parameters(of: request)
@@ -169,7 +175,7 @@ public final class LocalRunner: Sendable {
     }
 
     @inline(__always)
-    private func callBackend(
+    func callBackend(
         _ model: LocalModel, _ slot: consuming Slot, _ request: InferenceRequest, queues: Bool,
         fields: (any ResponseSink) -> Void
     ) async -> Attempt {
@@ -286,6 +292,7 @@ public final class LocalRunner: Sendable {
         request.inFlight.endWork()
         if let rank = request.attempt.rank.take() { server.ranks.withLock { $0.end(rank) } }
         if case .answered = attempt { return attempt }
+        noteIfBusy(attempt, at: server, of: model, request)
         return await crashes.review(attempt, at: server, of: model, request)
     }
 

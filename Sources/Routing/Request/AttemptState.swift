@@ -96,6 +96,8 @@ struct AttemptState {
     var failedServers: [InferenceServer]?
     /// When the request was sent to the current server, in monotonic nanoseconds. Nil once a failure there has been reviewed.
     var sentAt: UInt64?
+    /// Set if a server has answered 429: whether the node has lowered its limit for that server.
+    var hasLoweredLimit: Bool?
     /// Whether this node has stopped waiting for that server.
     var hasTimedOut = false
     /// Nil if the server gets the request as the client wrote it.

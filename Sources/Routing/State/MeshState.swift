@@ -69,8 +69,10 @@ public final class MeshState: Sendable {
 
     /// Whether one of this node's own models may be started without a request: not while the node is drained, nor while it is blocked.
     public func mayStart(_ model: String) -> Bool {
-        view.mesh[me]?.identity?.draining != true && blocks.current?.model(model, nowSeconds: wallSeconds()) == nil
+        view.mesh[me]?.identity?.draining != true && !isBlocked(model: model)
     }
+
+    public func isBlocked(model: String) -> Bool { blocks.current?.model(model, nowSeconds: wallSeconds()) != nil }
 
     /// Hashes a request's prompt, unless its only server is idle.
     public func indexPrompt(of request: InferenceRequest, _ scan: InferenceBody, at routes: ModelRoutes) {

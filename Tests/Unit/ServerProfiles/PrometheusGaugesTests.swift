@@ -30,6 +30,16 @@ import Testing
         #expect(ServerLoad(Array(text.utf8), SGLang().gauges).running == 7)
     }
 
+    @Test func eachGroupOfTensorRanksCountsOnce() {
+        let text = """
+            sglang:num_running_reqs{dp_rank="0",tp_rank="0"} 5
+            sglang:num_running_reqs{dp_rank="0",tp_rank="1"} 5
+            sglang:num_running_reqs{dp_rank="1",tp_rank="2"} 2
+            sglang:num_running_reqs{dp_rank="1",tp_rank="3"} 2
+            """
+        #expect(ServerLoad(Array(text.utf8), SGLang().gauges).running == 7)
+    }
+
     @Test(arguments: [(1, 0, false), (0, 1, true), (0, 0, true)])
     func vLLMIsAsleepUnlessAwake(awake: Int, offloaded: Int, isAsleep: Bool) {
         let text = """

@@ -30,6 +30,8 @@ class HostedService(LoopbackServer):
         #: Gets a request's method, and may return the status and headers of a refusal.
         self.refuse: Callable[[str], tuple[int, dict[str, str]] | None] = lambda _: None
         self.page_size = 1000
+        #: The query without which it answers 404.
+        self.query = ""
         self.seen: list[Seen] = []
         self.lock = threading.Lock()
         super().__init__(Handler)
@@ -39,7 +41,9 @@ class HostedService(LoopbackServer):
         return sum((seen.method, seen.status) == (method, status) for seen in self.seen)
 
     def decide(self, method: str, path: str, headers: email.message.Message, body: dict) -> tuple[int, dict]:
-        path, _, after = path.partition("?after_id=")
+        if not path.endswith(self.query):
+            return 404, error("no such version")
+        path, _, after = path.removesuffix(self.query).rstrip("?&").partition("?after_id=")
         is_list = (method, path) == ("GET", f"{self.path}/models") and self.listing != "none"
         if not is_list and (method, path) != ("POST", f"{self.path}/chat/completions"):
             return 404, error("no such route")
@@ -74,7 +78,7 @@ class Handler(JSONHandler):
             headers = {"Alt-Svc": "clear"}
             if refusal := self.owner.refuse(self.command):
                 status, headers = refusal
-                answer = error("not now")
+                answer = error(f"not now, {self.headers['Authorization']} at {self.path}")
             self.owner.seen.append(Seen(self.command, self.path, self.headers, status))
         data = json.dumps(answer).encode()
         self.send_response(status)

@@ -12,24 +12,30 @@ import Trust
 ///
 /// A probe takes no slot, so that it counts as no demand and no use. Instead, each question waits until the server has room to spare.
 final class ServerProber: Sendable {
+    struct Policy: Sendable {
+        /// False to probe only at an operator's request.
+        let isAutomatic: Bool
+        /// Whether the operator has blocked the model with this ID.
+        let isBlocked: @Sendable (String) -> Bool
+    }
+
     /// The time limit of a question, and of the wait for room before it, in nanoseconds.
     private static let timeout: UInt64 = 120_000_000_000
     private static let roomCheckInterval: UInt64 = 200_000_000
 
     private let server: InferenceServer
     private let models: [LocalModel]
-    private let isAutomatic: Bool
+    private let policy: Policy
     private let isStopped = Atomic(false)
     private let hasQueueAtServer = Atomic(false)
     private let hasQuestionInFlight = Atomic(false)
     /// How many requests each model had admitted at the last poll.
     private let admitted = Locked<[String: Int]>([:])
 
-    /// - Parameter isAutomatic: false to probe only at an operator's request.
-    init(server: InferenceServer, models: [LocalModel], isAutomatic: Bool) {
+    init(server: InferenceServer, models: [LocalModel], policy: Policy) {
         self.server = server
         self.models = models
-        self.isAutomatic = isAutomatic
+        self.policy = policy
     }
 
     /// Whether one of the requests that the server counts is a question of a probe.
@@ -57,7 +63,7 @@ final class ServerProber: Sendable {
         for (name, entries) in Dictionary(grouping: models, by: \.upstreamModel) {
             let observed = observation(of: name, in: report)
             let model = entries[0]
-            let obstacle = entries.lazy.compactMap { Self.obstacle(to: $0.variant, observed) }.first
+            let obstacle = entries.lazy.compactMap { self.obstacle(to: $0.variant, observed) }.first
             server.knowledge.amendFacts(of: name) { $0.probe.obstacle = obstacle }
             guard obstacle == nil else { continue }
             // A server that loads models unloads them when they idle.
@@ -74,7 +80,8 @@ final class ServerProber: Sendable {
         return observed
     }
 
-    private static func obstacle(to variant: Variant, _ observed: Observation) -> String? {
+    private func obstacle(to variant: Variant, _ observed: Observation) -> String? {
+        guard !policy.isBlocked(variant.id) else { return "it is blocked" }
         guard variant.path == .onSite else { return "its server is not known to be on site" }
         guard observed.state == .running, observed.isInMemory else { return "it is not loaded" }
         guard observed.base == nil else { return "it is an adapter: probe its base model" }
@@ -94,7 +101,8 @@ final class ServerProber: Sendable {
         var hasBegun = false
         server.knowledge.amendFacts(of: name) { facts in
             // The lock of the facts keeps the poller of another configuration out.
-            hasBegun = !isProbing && facts.probe.begin(isAutomatic: isAutomatic, mayRepeat: mayRepeat, now: JobClock.now)
+            hasBegun =
+                !isProbing && facts.probe.begin(isAutomatic: policy.isAutomatic, mayRepeat: mayRepeat, now: JobClock.now)
             if hasBegun { server.knowledge.isBeingProbed.store(true, ordering: .relaxed) }
         }
         return hasBegun

@@ -41,15 +41,14 @@ final class HealthPoller: Sendable {
     ///   - interval: Nanoseconds between polls.
     ///   - timeout: Timeout of each request of a poll, in nanoseconds.
     ///   - workers: All workers, which may have requests at the server.
-    ///   - probes: Whether it probes the models by itself.
     ///   - changed: Called after the first poll and after each that changes the catalog.
     init(
         server: InferenceServer, models: [LocalModel], interval: UInt64, timeout: UInt64, workers: [Worker],
-        probes: Bool, follower: Follower? = nil, changed: @escaping @Sendable () -> Void
+        probes: ServerProber.Policy, follower: Follower? = nil, changed: @escaping @Sendable () -> Void
     ) {
         self.server = server
         self.follower = follower
-        prober = ServerProber(server: server, models: models, isAutomatic: probes)
+        prober = ServerProber(server: server, models: models, policy: probes)
         self.models = models
         self.interval = interval
         self.timeout = timeout
@@ -123,6 +122,16 @@ final class HealthPoller: Sendable {
         return server.isGateway && follower != nil ? .gateway : .ownServer
     }
 
+    /// Whether it is at another place that may bill for its time awake, and so is polled often only while it is in use.
+    private var maySleep: Bool { !models.isEmpty && models.allSatisfy { $0.mayLetSleep(server) } }
+
+    /// Waits until the next poll is due or asked for, or the server has answered a request.
+    private func waitUntilUsed(until end: UInt64, on loop: Loop) async {
+        while loop.now < end, !isFinished, !server.hasSignOfLife, !server.checks.isRequested {
+            await server.checks.awaitRequest(OneShotWaiter(), on: loop, deadline: min(end, loop.now &+ interval))
+        }
+    }
+
     /// Waits without a poll. Requests that ask for one get the result of the last.
     private func rest(until end: UInt64, on loop: Loop) async {
         while loop.now < end, !isFinished {
@@ -137,17 +146,23 @@ final class HealthPoller: Sendable {
         var isFirst = true
         var pace = PollPace(interval: interval, factors: paceFactors)
         var latePolls = 0
+        var isInUse = false
         var stoppedAt: UInt64?
         while !isFinished {
             let waiters = server.checks.takeRequests()
             if !waiters.isEmpty { await alarm.sleep(nanoseconds: Self.settlingTime) }
-            let report = await pollServer(context, history)
+            var report = await pollServer(context, history)
             let isLate = report.error?.code == .timedOut
             let isAnswering = server.takeSignOfLife()
+            isInUse = isAnswering || isInUse && hasRequests
+            let isLeftAlone = !isInUse && maySleep
+            pace.factors = isLeftAlone ? .hosted : paceFactors
+            if isLeftAlone { report.forgetRequests() }
             latePolls = isLate && !isAnswering ? latePolls + 1 : 0
             let isRateLimited = report.rateLimitSeconds != nil
             let isInconclusive = isLate || isRateLimited && !server.checks.hasFailed
             if !isInconclusive || isFirst || latePolls >= Self.maxLatePolls {
+                noteAccount(after: report)
                 server.checks.hasFailed = !report.isUp
                 if !report.isUp {
                     // Another server may take its place.
@@ -173,10 +188,24 @@ final class HealthPoller: Sendable {
                 await rest(until: next, on: context.loop)
                 continue
             }
+            if isLeftAlone {
+                await waitUntilUsed(until: next, on: context.loop)
+                continue
+            }
             let wakeUp = OneShotWaiter()
             // A distant service closes idle connections while it is healthy.
             if !pace.isSlow { context.pool.onceIdleCloses(server.upstream) { wakeUp.grant() } }
             await server.checks.awaitRequest(wakeUp, on: context.loop, deadline: next)
+        }
+    }
+
+    /// A list may be free of charge, so one that is read takes back only what an earlier poll has found.
+    private func noteAccount(after report: ServerReading) {
+        guard server.hasAccount else { return }
+        if let refusal = report.accountRefusal {
+            server.accountRefusal = refusal
+        } else if report.isUp, server.checks.hasFailed {
+            server.accountRefusal = nil
         }
     }
 

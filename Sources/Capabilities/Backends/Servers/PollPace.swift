@@ -19,7 +19,7 @@ struct PollPace {
     private static let maxRateLimitSeconds = 600
 
     private let interval: UInt64
-    private let factors: Factors
+    var factors: Factors
     private var outageFactor: UInt64 = 1
 
     init(interval: UInt64, factors: Factors) {

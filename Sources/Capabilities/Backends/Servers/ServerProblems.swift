@@ -9,8 +9,21 @@ import Transport
 struct ServerProblems {
     let models: [LocalModel]
     let node: String
+    /// The IDs of the models whose entries ask for a private prompt cache, beyond the default.
+    let demandingPrivateCaches: Set<String>
 
-    var all: [NodeProblem] { refusedAccounts + models.flatMap(failedProbes) }
+    var all: [NodeProblem] { refusedAccounts + sharedCaches + models.flatMap(failedProbes) }
+
+    private var sharedCaches: [NodeProblem] {
+        let shared = models.filter { model in
+            let isIgnored = model.variant.state == .running && model.variant.promptCache == .all
+            return model.hasRefusedSalt && model.wantsSalt || isIgnored && demandingPrivateCaches.contains(model.id)
+        }
+        guard !shared.isEmpty else { return [] }
+        let what = "all users share the prompt cache of \(shared.map(\.id).sorted().listed): its server takes no cache_salt"
+        let advice = "name its engine if that is vLLM or SGLang, or accept this with promptCache: \"all\""
+        return [NodeProblem("cache", at: node, what, advice: advice)]
+    }
 
     /// One for each server, which may have hundreds of models.
     private var refusedAccounts: [NodeProblem] {
@@ -21,9 +34,9 @@ struct ServerProblems {
         }
         let problems = Dictionary(grouping: refused) { ObjectIdentifier($0.server) }.values.map { entries in
             let (_, server, refusal) = entries[0]
-            let names = entries.map(\.model).sorted().listed
-            let what = "the server \(server.upstream.target)\(server.basePath) of \(names) \(refusal.symptom)"
-            return NodeProblem("account", at: node, what, advice: refusal.advice)
+            let ids = entries.map(\.model).sorted()
+            let what = "the server \(server.upstream.target)\(server.basePath) of \(ids.listed) \(refusal.symptom)"
+            return NodeProblem("account", at: node, what, advice: refusal.advice, models: ids)
         }
         return problems.sorted { $0.what < $1.what }
     }

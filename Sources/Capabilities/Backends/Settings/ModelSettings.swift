@@ -34,6 +34,9 @@ package struct ModelConfiguration: Equatable, Sendable {
     /// A shell pattern for the LoRA adapters of its server that are offered with it.
     package var adapters: String?
     package var promptCache = PromptCacheScope.user
+    /// Whether the entry spells out the default of `promptCache`.
+    var namesDefaultCache = false
+    package var demandsPrivateCache: Bool { promptCache == .user ? namesDefaultCache : promptCache != .all }
     /// Whether a server that shortens long prompts may do so for this site's own users.
     var shortensPrompts = false
 
@@ -96,7 +99,8 @@ package struct ModelConfiguration: Equatable, Sendable {
                 "is set, but this backend cannot pass tasks on; allowed: with a server, a job, or FIRST 2")
         }
         table.choice("policy", &policy)
-        table.written(if: promptCache != .user).choice("promptCache", &promptCache)
+        table.written(if: promptCache != .user || namesDefaultCache).choice("promptCache", &promptCache)
+        if let fields = table.reading { namesDefaultCache = promptCache == .user && fields.holds("promptCache") }
         table.flag("shortenPrompts", &shortensPrompts)
         table.section("access", &access)
         table.section("admission", &admission)

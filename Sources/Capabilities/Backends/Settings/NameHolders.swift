@@ -1,5 +1,6 @@
 import Base
 import OperatingSystem
+import Synchronization
 import Trust
 
 /// Who has offered which model names. A paid service takes no name over, so that unchanged requests never begin to go there.
@@ -15,6 +16,7 @@ package final class NameHolders: Sendable {
 
     private let path: String
     private let holders: Locked<[String: String]>
+    private let hasChanged = Atomic(false)
 
     /// An unreadable file counts as empty.
     package init(directory: String) {
@@ -38,13 +40,17 @@ package final class NameHolders: Sendable {
                 let isTaken = holders[name] == nil ? holders.count < Self.maxNames : holder == Self.otherPlace
                 if isTaken { holders[name] = holder }
             }
-            return holders != before
+            guard holders != before else { return false }
+            hasChanged.store(true, ordering: .relaxed)
+            return true
         }
     }
 
-    package func save() throws(TrustError) {
-        let holders = current
-        if !holders.isEmpty { try SecretFile.write(path, JSONCoding.encode(holders) ?? []) }
+    package var isUnsaved: Bool { hasChanged.load(ordering: .relaxed) }
+
+    package func saveChanges() throws(TrustError) {
+        guard hasChanged.exchange(false, ordering: .relaxed) else { return }
+        try SecretFile.write(path, JSONCoding.encode(current) ?? [])
     }
 }
 
@@ -54,7 +60,7 @@ extension ModelConfiguration {
         switch backend {
         case .openAI(let server):
             let hasKey = [server.keyFile, server.keyEnvironment, server.tokenFile].contains { $0 != nil }
-            return hasKey || server.tokenCommand != nil ? prefix : nil
+            return hasKey || server.tokenCommand != nil || !server.queries.isEmpty ? prefix : nil
         case .first: return prefix
         case .simulated, .globusCompute, .job: return nil
         }

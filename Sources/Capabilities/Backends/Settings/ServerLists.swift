@@ -71,6 +71,5 @@ package final class ServerLists: Sendable {
             return state.lists
         }
         try SecretFile.write(path, JSONCoding.encode(lists) ?? [])
-        try holders.save()
     }
 }

@@ -1,5 +1,7 @@
+import Base
 import Configuration
 import Gossip
+import OperatingSystem
 import Scaling
 import ServerProfiles
 
@@ -120,6 +122,8 @@ package struct OpenAIBackend: Equatable, Sendable {
     package var url: String
     /// The base URLs of further servers of the same model.
     package var otherURLs: [String] = []
+    /// The query that a base URL was written with, by that URL.
+    package var queries: [String: SecretQuery] = [:]
     /// The source of its API key, if any: a file (absolute path) or an environment variable.
     package var keyFile: String?
     package var keyEnvironment: String?
@@ -144,10 +148,11 @@ extension OpenAIBackend: ConfigurationSection {
     package static var initial: Self { Self(url: "") }
 
     package mutating func visit(_ table: SettingsTable) {
-        var (one, several) = otherURLs.isEmpty ? (url, []) : (String?.none, urls)
-        table.text("url", &one) { $0.webAddress() }
-        table.list("urls", &several, atMost: ServerCount.limit, unique: true) { $0.webAddress() }
-        (url, otherURLs) = (one ?? several.first ?? "http://localhost", Array(several.dropFirst()))
+        let written = urls.map { queries[$0]?.appended(to: $0) ?? $0 }
+        var (one, several) = otherURLs.isEmpty ? (written.first, []) : (nil, written)
+        table.text("url", &one) { $0.webAddressWithQuery() }
+        table.list("urls", &several, atMost: ServerCount.limit, unique: true) { $0.webAddressWithQuery() }
+        setURLs(one.map { [$0] } ?? several)
         table.flag("exactURL", &isExact)
         table.flag("hosted", &isHosted)
         headers.visit(table)
@@ -159,12 +164,20 @@ extension OpenAIBackend: ConfigurationSection {
         table.text("upstreamModel", &upstreamModel) { $0.string(length: 1...512, allowed: "a model's name") }
         table.integer("slots", &slots, in: 1...100_000)
         guard let fields = table.reading else { return }
-        if one == nil, several.isEmpty { _ = fields["url"].webAddress() }
+        if one == nil, several.isEmpty { _ = fields["url"].webAddressWithQuery() }
+        if urls.uniqued != urls { fields["urls"].fail("has one address with several queries; allowed: each address once") }
         fields.allowOne(of: ["url", "urls"])
         fields.allowOne(of: ["keyFile", "keyEnvironment", "tokenFile", "tokenCommand"])
         if fields.holds("keyHeader"), keyFile ?? keyEnvironment ?? tokenFile == nil, tokenCommand == nil {
             fields["keyHeader"].fail("is set without a key; allowed: together with keyFile, or another source of a key")
         }
+    }
+
+    private mutating func setURLs(_ written: [String]) {
+        let parts = written.map(SecretQuery.split)
+        url = parts.first?.address ?? "http://localhost"
+        otherURLs = parts.dropFirst().map(\.address)
+        for (address, query) in parts { queries[address] = query }
     }
 }
 

@@ -58,7 +58,7 @@ extension BatchesCapability: BackgroundRunner {
     package func pending(_ id: StoredObjectID) -> PendingResponse? {
         guard let job = job(of: id), let response = job.manifest.response else { return nil }
         let state = job.state
-        let isRunning = state.model.flatMap(api.currentRoutes)?.candidates.contains { $0.state == .running } == true
+        let isRunning = job.currentRoutes(at: api)?.candidates.contains { $0.state == .running } == true
         let status: BackgroundObject.Status =
             switch state.status {
             case .cancelling, .cancelled: .cancelled

@@ -133,8 +133,7 @@ struct BatchDriver: Sendable {
 
     /// The nodes that run the batch's model now.
     private var runningCandidates: [Candidate] {
-        let routes = job.state.model.flatMap { api.currentRoutes(of: $0) }
-        return routes?.candidates.filter { $0.state == .running } ?? []
+        job.currentRoutes(at: api)?.candidates.filter { $0.state == .running } ?? []
     }
 
     private var slots: Int { runningCandidates.reduce(0) { $0 + $1.load.sample().slots } }
@@ -142,7 +141,7 @@ struct BatchDriver: Sendable {
     /// Lines that wait for a model to start report nothing meanwhile.
     private var outage: BatchWait? {
         guard runningCandidates.isEmpty else { return nil }
-        let coming = job.state.model.flatMap(api.currentRoutes)?.candidates.first {
+        let coming = job.currentRoutes(at: api)?.candidates.first {
             $0.state == .starting || $0.state == .queued
         }
         let start = coming.map { "; \($0.node.siteName) is starting it" } ?? ""

@@ -23,6 +23,11 @@ extension BatchJob {
         return terms
     }
 
+    /// The candidates that the name of its model stands for now, as its user sees that name.
+    func currentRoutes(at api: NodeAPI) -> ModelRoutes? {
+        state.model.flatMap { api.currentRoutes(of: $0, for: (try? terms(at: api))?.caller.user) }
+    }
+
     /// Checks whether the batch can run with a model.
     ///
     /// - Returns: the site that it is tied to, if it is a batch of tasks that name a site's files.
@@ -33,7 +38,7 @@ extension BatchJob {
             try api.checkKey(terms.caller, model: try api.resolve(model, &needs, terms.caller).id)
             guard manifest.endpoint == InferenceRoute.tasks.path.description else { return nil }
             // If several sites have the model, each line gets the error.
-            return try? api.currentRoutes(of: model)?.tiedSite(for: needs, api.meshState)
+            return try? api.currentRoutes(of: model, for: needs.user)?.tiedSite(for: needs, api.meshState)
         } catch {
             // Not a failure: the lines will wait for the creator too.
             if error.code == BatchLineOutcome.waitingForCreatorCode { return nil }

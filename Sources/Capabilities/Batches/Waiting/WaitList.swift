@@ -12,6 +12,8 @@ struct WaitList {
         var nodes: [NodeID]
         /// Background responses have a higher priority than other batches, so they do not wait behind them.
         var isResponse: Bool
+        /// A model that the batch's user may not use can have the name of a group.
+        var isGroup = false
     }
 
     struct QueueID: Hashable, Sendable {

@@ -92,7 +92,8 @@ extension WaitList.Destination {
             let chosen = try? api.resolve(name, &needs, terms.caller)
         else { return }
         // A group stands for all its members.
-        let routes = api.currentRoutes(of: Self.withoutSite(name, needs)) ?? chosen
+        let routes = api.currentRoutes(of: Self.withoutSite(name, needs), for: needs.user) ?? chosen
+        isGroup = api.isGroup(routes.id, for: needs.user)
         let allowed = routes.candidates.filter {
             needs.sites?.contains($0.node.siteName) ?? true
                 && api.meshState.choice.policyExclusion(of: $0, for: needs) == nil
@@ -106,9 +107,13 @@ extension WaitList.Destination {
         return String(name.dropLast(site.count + 1))
     }
 
+    private func routes(at api: NodeAPI) -> ModelRoutes? {
+        isGroup ? api.currentRoutes(ofGroup: model) : api.currentModel(model)
+    }
+
     /// The slots that its running servers advertise.
     func slots(at api: NodeAPI) -> Int {
-        let candidates = api.currentRoutes(of: model)?.candidates ?? []
+        let candidates = routes(at: api)?.candidates ?? []
         return candidates.filter { $0.state == .running && nodes.contains($0.node) }.reduce(0) {
             $0 + $1.load.sample().slots
         }
@@ -116,7 +121,7 @@ extension WaitList.Destination {
 
     /// The length of the model's shortest queue at this node; nil if only other nodes have it.
     fileprivate func localQueueLimit(at api: NodeAPI) -> Int? {
-        let targets = api.currentRoutes(of: model)?.targets ?? []
+        let targets = routes(at: api)?.targets ?? []
         return targets.compactMap { if case .local(let model) = $0 { model.gate.settings.queueLimit } else { nil } }.min()
     }
 }

@@ -74,9 +74,11 @@ extension OperationsCapability {
         page.family(.gauge, "meshnode_finding", "1 for each finding of /mesh/health that has an alert.") { series in
             for finding in findings {
                 guard let alert = finding.alert else { continue }
-                series.add(
-                    ["alert": alert, "site": finding.site ?? "", "node": finding.node ?? "", "model": finding.model ?? ""], 1
-                )
+                // A lost model is one series, whatever its cause.
+                let place = finding.lostModels == nil ? (site: finding.site, node: finding.node) : (site: nil, node: nil)
+                for model in finding.lostModels ?? [finding.model ?? ""] {
+                    series.add(["alert": alert, "site": place.site ?? "", "node": place.node ?? "", "model": model], 1)
+                }
             }
         }
     }
@@ -93,17 +95,21 @@ extension OperationsCapability {
             }
         }
         let now = mesh_monotonic_ns()
-        let findings =
+        let observed =
             healthExchange.findings(
                 topology: topology(now: now), catalog: catalog(now: now), health: text([]),
                 history: historyOfMembers)
-            + KeyFindings(keys: api.keys, meshState: meshState).all(nowSeconds: wallSeconds()) + ownProblems
+            + KeyFindings(keys: api.keys, meshState: meshState).all(nowSeconds: wallSeconds())
+        let findings = ownProblems.reduce(observed) { $0.explained(by: $1) }
         return (text(findings), findings)
     }
 
     private var ownProblems: [Finding] {
-        api.registry.current.problems.flatMap { $0() }.map {
-            Finding.warn($0.name, $0.what, $0.advice).about(site: meshState.me.site, node: $0.node)
+        api.registry.current.problems.flatMap { $0() }.map { problem in
+            var finding = Finding.warn(problem.name, problem.what, problem.advice).about(
+                site: meshState.me.site, node: problem.node)
+            finding.models = problem.models.isEmpty ? nil : problem.models
+            return finding
         }
     }
 
@@ -140,6 +146,7 @@ extension Finding {
         writer.field("site", site)
         writer.field("node", node)
         writer.field("model", model)
+        writer.field("models", affectedModels)
         writer.field("since", since)
         writer.field("requests", requests)
         writer.field("users", users)
@@ -260,7 +267,8 @@ extension Schema {
         "findings": [
             [
                 "level": .enumeration(Finding.Level.self), "name": .text, "what": .text, "advice": .maybe(.text),
-                "site": .maybe(.text), "node": .maybe(.text), "model": .maybe(.text), "since": .maybe(.time),
+                "site": .maybe(.text), "node": .maybe(.text), "model": .maybe(.text), "models": [.text],
+                "since": .maybe(.time),
                 "requests": .maybe(.integer), "users": .maybe(.integer), "alert": .maybe(.text),
             ]
         ],

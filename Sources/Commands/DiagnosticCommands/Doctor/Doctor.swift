@@ -302,7 +302,7 @@ extension Doctor {
         case .answers(let status):
             return [
                 .fail(
-                    "backend", "\(name) answers \(status) to \(server.paths.target("/v1/models"))",
+                    "backend", "\(name) answers \(status) to \(server.paths.path("/v1/models"))",
                     "is its url the server's base URL with /v1? For a path without it, set exactURL: true")
             ]
         case .unreachable(let reason):

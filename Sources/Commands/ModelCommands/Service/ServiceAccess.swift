@@ -14,8 +14,12 @@ struct ServiceAccess: Sendable {
     private(set) var key: String?
     private(set) var headers = HeaderSettings()
     let rootsFile: String?
+    let query: SecretQuery?
 
-    init(_ invocation: Invocation) throws(CommandFailure) {
+    var hasSecret: Bool { key != nil || query?.mayHoldKey == true }
+
+    init(_ invocation: Invocation, query: SecretQuery?) throws(CommandFailure) {
+        self.query = query
         rootsFile = invocation.text(ServiceOptions.roots).map { ConfigurationFile.absolute($0) }
         if let rootsFile { _ = try TLSContext.client(caFile: rootsFile) }
         if let name = invocation.text(ServiceOptions.keyHeader), name.lowercased() != "authorization" {

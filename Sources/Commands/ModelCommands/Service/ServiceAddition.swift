@@ -6,6 +6,7 @@ import Configuration
 import Glibc
 import NodeFolder
 import OperatingSystem
+import Selection
 import ServerProfiles
 import Transport
 import Trust
@@ -26,14 +27,18 @@ struct ServiceAddition {
 
     static func add(_ source: String, to change: inout NodeFileChange) throws(CommandFailure) -> AddCommand.Addition {
         var addition = try Self(source, change)
+        if addition.address.query?.mayHoldKey == true { try change.hideFromOthers() }
         let proxy = try addition.chooseProxy(&change)
         let services = try addition.find(by: ServiceClient(addition.access, proxy: proxy))
         var lists = change.knownLists()
         for service in services { lists[service.listURL] = service.models }
         let before = change.configuration.offeredModels(by: lists)
         for service in services { try addition.write(service, beside: before, to: &change) }
-        addition.describe(services, in: try change.result(), lists: lists, before: before)
-        return addition.result
+        let node = try change.result()
+        var result = addition.result
+        // A running node learns at the reload which names other sites have.
+        result.complete = { [addition, lists] in addition.describe(services, in: node, lists: lists, before: before) }
+        return result
     }
 
     private init(_ source: String, _ change: NodeFileChange) throws(CommandFailure) {
@@ -48,11 +53,11 @@ struct ServiceAddition {
             throw CommandFailure(exitCode: 2, message: "add: \(address.url) is this node itself: give the service's address")
         }
         configOption = invocation.has(AddOptions.config) ? [AddOptions.config.name, change.path] : []
-        access = try ServiceAccess(invocation)
-        audience = try Audience(change, default: access.key == nil ? .federation : .me)
-        pattern = invocation.text(ServiceOptions.model) ?? "*"
+        access = try ServiceAccess(invocation, query: address.query)
+        audience = try Audience(change, default: access.hasSecret ? .me : .federation)
+        pattern = invocation.text(ServiceOptions.model) ?? address.deployment ?? "*"
         model = pattern.contains("*") ? nil : pattern
-        if access.key != nil, isRemote, address.parts.scheme == "http" {
+        if access.hasSecret, isRemote, address.parts.scheme == "http" {
             Output.note(
                 "warning: the key and all prompts go to \(address.parts.host) unencrypted: use https:// if it has that")
         }
@@ -155,7 +160,7 @@ struct ServiceAddition {
         var keySetting = "tokenFile"
         switch service.kind {
         case .server(let survey):
-            settings = ModelEntry(.discover(pattern), url: service.url).backend
+            settings = ModelEntry(.discover(pattern), url: service.url, query: address.query).backend
             keySetting = "keyFile"
             let isHosted = isHosted(service, survey)
             if isHosted { settings.append(Setting("hosted", .boolean(true))) }
@@ -172,9 +177,9 @@ struct ServiceAddition {
 
     private func isHosted(_ service: FoundService, _ survey: ServerSurvey?) -> Bool {
         guard let survey, model.map(service.lists) ?? true else { return true }
-        guard survey.isEngine else { return isRemote || access.key != nil }
+        guard survey.isEngine else { return isRemote || access.hasSecret }
         // A service may pass on the list of the engine behind it, but none of its other routes.
-        return isRemote && access.key != nil && !survey.reportsLoad
+        return isRemote && access.hasSecret && !survey.reportsLoad
     }
 
     /// Each entry has a file of its own, so that a new key changes no other entry.
@@ -206,9 +211,10 @@ struct ServiceAddition {
 
     // MARK: Reporting
 
-    private mutating func describe(
+    private func describe(
         _ services: [FoundService], in node: NodeConfiguration, lists: [String: [ListedModel]], before: [ModelConfiguration]
-    ) {
+    ) -> AddCommand.Addition {
+        var result = result
         let offered = node.offeredModels(by: lists)
         var added: [ModelConfiguration] = []
         for service in services {
@@ -228,7 +234,10 @@ struct ServiceAddition {
         let names = Set(offered.flatMap(\.names))
         let lost = before.map(\.id).filter { !names.contains($0) }
         if !lost.isEmpty { result.notes.append("the node no longer offers \(lost.listed)") }
+        result.notes += namesLeftAlone(by: added)
         result.notes.append(audience.summary)
+        result.notes += linksThatSpend(on: added, node.links)
+        result.notes += sharedCaches(at: services)
         if case .gateway? = services.first?.kind {
             result.notes.append(
                 "when the token expires, run this again with a new one, or set tokenCommand (docs/serve/models.md)")
@@ -238,6 +247,32 @@ struct ServiceAddition {
         let chatModel = added.first { !$0.id.lowercased().contains("embed") }
         result.model = (chatModel ?? added.first)?.id
         if chatModel == nil { result.capability = "embeddings" }
+        return result
+    }
+
+    private func namesLeftAlone(by added: [ModelConfiguration]) -> [String] {
+        let prefixed = added.filter { $0.prefix != nil && $0.id == ($0.prefix ?? "") + $0.nameAtServer }
+        guard let example = prefixed.first else { return [] }
+        let names = Self.summary(prefixed.map(\.nameAtServer))
+        return [
+            "these names stay with the models or groups that have them: \(names). For this service, ask for a name such as \(Quoting.cut(example.id))"
+        ]
+    }
+
+    private func linksThatSpend(on added: [ModelConfiguration], _ links: [LinkConfiguration]) -> [String] {
+        guard access.hasSecret, !links.isEmpty else { return [] }
+        let offered = Set(added.map(\.id) + [LinkedFederation.any])
+        let spenders = links.map(\.link).filter { !offered.isDisjoint(with: $0.offers) }.map(\.federation)
+        guard audience.scope == .federation, !spenders.isEmpty else { return ["no linked federation can spend the key"] }
+        return [
+            "users of the linked federation \(spenders.listed) can spend the key too: to prevent that, narrow offers in links"
+        ]
+    }
+
+    private func sharedCaches(at services: [FoundService]) -> [String] {
+        if case .server(let survey?)? = services.first?.kind, survey.keepsCachesPrivate { return [] }
+        guard audience.hasSeveralUsers else { return [] }
+        return ["its users share its prompt cache, so they can test what others have asked (docs/assess/security.md)"]
     }
 
     /// A note for each earlier entry that follows the same list.

@@ -92,11 +92,14 @@ struct ServiceClient: Sendable {
         var fields = access.fields(withKey: withKey)
         if body != nil { fields.append((name: "Content-Type", value: "application/json")) }
         return WebRequest(
-            method: body == nil ? "GET" : "POST", url: url, fields: fields, body: body, timeoutSeconds: Self.timeoutSeconds)
+            method: body == nil ? "GET" : "POST", url: access.query?.appended(to: url) ?? url, fields: fields, body: body,
+            timeoutSeconds: Self.timeoutSeconds)
     }
 
     private func quote(_ text: String) -> String {
-        Quoting.cut(text.hiding(key: access.key ?? ""), scalars: Self.maxQuotedScalars)
+        let withoutKey = Array(text.utf8).hiding(key: access.key ?? "")
+        let hidden = access.query?.hidingValues(in: withoutKey) ?? withoutKey
+        return Quoting.cut(String(decoding: hidden, as: UTF8.self), scalars: Self.maxQuotedScalars)
     }
 
     private func advice(on error: WebError) -> String {

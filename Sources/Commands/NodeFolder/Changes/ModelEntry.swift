@@ -1,4 +1,5 @@
 import BackendsSettings
+import Base
 import CommandLine
 import Configuration
 import OperatingSystem
@@ -38,8 +39,9 @@ package struct ModelEntry {
 
 extension ModelEntry {
     /// An entry for a server that needs nothing but the URL that precedes `/models`.
-    package init(_ name: Name, url: String) {
-        self.init(name: name, backend: [Setting("kind", "openai"), Setting("url", .text(url))])
+    package init(_ name: Name, url: String, query: SecretQuery? = nil) {
+        let written = query?.appended(to: url) ?? url
+        self.init(name: name, backend: [Setting("kind", "openai"), Setting("url", .text(written))])
         if !url.hasSuffix("/v1") { backend.append(Setting("exactURL", .boolean(true))) }
     }
 }
@@ -82,8 +84,13 @@ extension NodeFileChange {
             case .discover(let pattern):
                 let place = entry.backend.filter { ["url", "cluster", "framework", "deployment"].contains($0.key) }
                 return written["discover"]?.text == pattern
-                    && place.allSatisfy { written["backend"]?[$0.key]?.json == $0.value.inline }
+                    && place.allSatisfy { written["backend"]?[$0.key]?.json.withoutQuery == $0.value.inline.withoutQuery }
             }
         }
     }
+}
+
+extension String {
+    /// A quoted URL up to its query or its closing quote.
+    fileprivate var withoutQuery: Substring { dropLast().prefix { $0 != "?" } }
 }

@@ -1,4 +1,5 @@
 import BackendsSettings
+import Base
 import CLinux
 import ClientCommands
 import CommandLine
@@ -57,7 +58,10 @@ package struct NodeFileChange {
             editor = try NodeFileEditor(locking: path, alternative: hasDryRun ? "print the change with --dry-run" : nil)
         }
         configuration = try Self.decode(editor.bytes, path: path, validatingFiles: false)
+        if !isDryRun { pendingKeys.removeAll(but: storedKeys(of: configuration)) }
     }
+
+    private var pendingKeys: PendingKeys { PendingKeys(ofConfiguration: path) }
 
     package var folder: JoinFolder { JoinFolder(ConfigurationFile.directory(of: path)) }
     package var isDryRun: Bool { editor.isPreview }
@@ -87,7 +91,8 @@ package struct NodeFileChange {
         if let index, has(entry, at: index, inList: list) { return }
         let text = SettingValue.object(entry).json5(comment: comment)
         try editor.put(text, at: index, inList: list)
-        report += "// \(index == nil ? "added to" : "replaced in") \(list):\n\(text),\n"
+        let shown = SettingValue.object(entry).hidingQueries.json5(comment: comment)
+        report += "// \(index == nil ? "added to" : "replaced in") \(list):\n\(shown),\n"
     }
 
     func has(_ entry: [Setting], at index: Int, inList list: String) -> Bool {
@@ -127,6 +132,19 @@ package struct NodeFileChange {
         report += isSecret ? "// kept in \(path): the key\n" : "// in \(path):\n\(String(decoding: bytes, as: UTF8.self))"
     }
 
+    /// Takes the right to read the file from all but its owner and its group, before it gets a secret.
+    package mutating func hideFromOthers() throws(CommandFailure) {
+        guard editor.isReadableByAll else { return }
+        // The node runs as the owner of its state.
+        var state = stat()
+        guard stat(configuration.stateDirectory, &state) != 0 || state.st_uid == editor.owner else {
+            throw CommandFailure(
+                exitCode: 1,
+                message: "the entry may hold a secret, and everybody can read \(path): let only the node's user read it")
+        }
+        editor.hideFromOthers()
+    }
+
     // MARK: Committing
 
     /// The configuration with the changes so far.
@@ -150,8 +168,15 @@ package struct NodeFileChange {
             return .dryRun
         }
         let node = runningNode
-        let reload = try save(reloading: node)
-        for file in storedKeys(of: configuration).subtracting(storedKeys(of: next)) { unlink(file) }
+        let oldKeys = storedKeys(of: configuration)
+        let newKeys = storedKeys(of: next)
+        try pendingKeys.record(sideFiles.filter(\.isSecret).map(\.path) + oldKeys.subtracting(newKeys))
+        let reload: ReloadOutcome?
+        do throws(CommandFailure) { reload = try save(reloading: node) } catch {
+            pendingKeys.removeAll(but: oldKeys)
+            throw error
+        }
+        pendingKeys.removeAll(but: newKeys)
         print(report)
         for warning in next.warnings where !configuration.warnings.contains(warning) { Output.note("warning: \(warning)") }
         guard node != nil else {
@@ -229,5 +254,19 @@ package struct NodeFileChange {
                 bytes, file: path, directory: ConfigurationFile.directory(of: path), validatingFiles: validatingFiles,
                 NodeConfiguration.decode)
         }
+    }
+}
+
+extension SettingValue {
+    /// The value without the query of any `url` in it.
+    fileprivate var hidingQueries: SettingValue {
+        guard case .object(let members) = self else { return self }
+        return .object(
+            members.map { member in
+                guard member.key == "url", case .text(let url) = member.value else {
+                    return Setting(member.key, member.value.hidingQueries)
+                }
+                return Setting(member.key, .text(url.hidingQuery))
+            })
     }
 }

@@ -1,3 +1,4 @@
+import Base
 import CommandLine
 import Configuration
 import OperatingSystem
@@ -16,9 +17,12 @@ package struct ServiceAddress {
     /// Without a route or a trailing slash.
     package let url: String
     package let parts: WebAddress
+    package let query: SecretQuery?
 
     package init?(url given: String) {
-        let trimmed = given.withoutTrailingSlashes
+        let (address, query) = SecretQuery.split(given)
+        self.query = query
+        let trimmed = address.withoutTrailingSlashes
         guard let path = WebAddress(trimmed)?.path else { return nil }
         url = String(trimmed.dropLast(Self.routes.first(where: path.hasSuffix)?.count ?? 0))
         guard let parts = WebAddress(url) else { return nil }
@@ -27,12 +31,13 @@ package struct ServiceAddress {
 
     /// Also reads an address without a scheme. A key leaves this machine in plain text only if `http://` is written out.
     package static func read(_ source: String, hasKey: Bool) throws(CommandFailure) -> Self {
-        let hasScheme = source.contains("://")
+        let hasScheme = SecretQuery.split(source).address.contains("://")
         let text = hasScheme ? source : "https://\(source)"
         if let address = Self(url: text),
             hasScheme || source.prefix(while: { $0 != "/" }).contains(where: { ".:".contains($0) })
         {
-            let isPlain = !hasScheme && !securePorts.contains(address.parts.port) && (address.parts.isLoopback || !hasKey)
+            let mayBePlain = address.parts.isLoopback || !hasKey && address.query == nil
+            let isPlain = !hasScheme && !securePorts.contains(address.parts.port) && mayBePlain
             return isPlain ? Self(url: "http://\(source)") ?? address : address
         }
         // Such an address is not quoted, because it may hold a secret.
@@ -40,7 +45,7 @@ package struct ServiceAddress {
             throw CommandFailure(
                 exitCode: 2,
                 message:
-                    "add: an address has no user, password, query or fragment: leave that out, and give a key with --key-file"
+                    "add: an address has no user, password, space or fragment: leave that out, and give a key with --key-file"
             )
         }
         throw CommandFailure(
@@ -49,8 +54,14 @@ package struct ServiceAddress {
 
     /// What may precede `/models`, the likeliest first.
     package var baseURLs: [String] {
-        if parts.path.hasSuffix("/v1") { return [url] }
+        if parts.path.hasSuffix("/v1") || deployment != nil { return [url] }
         return [url + "/v1", url] + (parts.isOrigin ? Self.usualPaths.map { url + $0 } : [])
+    }
+
+    /// The one model that an address of Azure's is for.
+    package var deployment: String? {
+        let segments = parts.path.split(separator: "/").suffix(3)
+        return segments.starts(with: ["openai", "deployments"]) ? segments.dropFirst(2).first.map(String.init) : nil
     }
 
     /// A short name: `example` for `llm.example.ac.uk`. Nil for an IP address and for this machine.

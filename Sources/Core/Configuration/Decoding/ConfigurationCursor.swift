@@ -43,7 +43,7 @@ package struct ConfigurationCursor {
         case .null: "null"
         case .boolean(let boolean): "\(boolean)"
         case .number(let number): Quoting.cut(number.text)
-        case .string(let text): Quoting.excerpt(text)
+        case .string(let text): Quoting.excerpt(text.hidingQuery)
         case .array: "a list"
         case .object: "an object"
         }
@@ -297,6 +297,17 @@ extension ConfigurationCursor {
         let forms = schemes.map { "\($0)://HOST[:PORT]\(allowsPath ? "[/PATH]" : "")" }
         refuse(allowed: "\(forms.joined(separator: " or ")), without user, query and fragment")
         return "\(schemes.first ?? "http")://localhost"
+    }
+
+    /// A service's base URL, which may have a query.
+    package func webAddressWithQuery() -> String {
+        if case .string(let text) = value?.content, text.utf8.count <= WebAddress.maxBytes,
+            WebAddress(SecretQuery.split(text).address) != nil
+        {
+            return text
+        }
+        refuse(allowed: "http://HOST[:PORT][/PATH][?QUERY] or the same with https, without user and fragment")
+        return "http://localhost"
     }
 
     /// An object that is passed through unchanged, as JSON.

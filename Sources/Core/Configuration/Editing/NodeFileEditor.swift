@@ -116,6 +116,12 @@ package struct NodeFileEditor {
             || access("\(ConfigurationFile.directory(of: path))/", W_OK) != 0
     }
 
+    package var isReadableByAll: Bool { status.st_mode & S_IROTH != 0 }
+    package var owner: uid_t { status.st_uid }
+
+    /// Makes `save` leave the file to its owner and its group.
+    package mutating func hideFromOthers() { status.st_mode &= ~S_IRWXO }
+
     /// Replaces the file atomically.
     package func save() throws(CommandFailure) { try write(bytes) }
 
@@ -125,7 +131,7 @@ package struct NodeFileEditor {
     private func write(_ text: [UInt8]) throws(CommandFailure) {
         guard let lock else { throw CommandFailure(exitCode: 1, message: "\(path) is not locked, so it is not changed") }
         defer { withExtendedLifetime(lock) {} }
-        try orFail { try file.replace(with: text, isSecret: false) }
+        try orFail { try file.replace(with: text, isSecret: !isReadableByAll) }
         for written in [path, backup] { copyPermissions(to: written) }
     }
 

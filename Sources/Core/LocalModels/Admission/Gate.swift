@@ -83,6 +83,9 @@ public final class Gate: Sendable {
         }
     }
 
+    /// - Parameter limit: nil unless the server has lately answered 429.
+    func setThrottledLimit(_ limit: Int?) { change { $0.throttled = limit ?? .max } }
+
     /// - Parameter pacers: those of its pool's servers that take requests.
     func setPacers(_ pacers: [Pacer]) { state.withLock { $0.pace.pacers = pacers } }
 

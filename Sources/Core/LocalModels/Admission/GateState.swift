@@ -22,6 +22,8 @@ struct GateState {
     /// Whether the server's measured limit applies, and that limit if it has one.
     var isMeasured: Bool
     var measured: Int?
+    /// See `Throttle`.
+    var throttled = Int.max
     /// Whether `cap` is neither configured nor reported.
     var isCapAssumed: Bool
     /// This node's part of `cap`, if its replicas use the same servers.
@@ -64,7 +66,7 @@ struct GateState {
     // MARK: Room
 
     /// The effective concurrency limit.
-    var slots: Int { isMeasured ? min(ownCap, measured ?? ownCap) : ownCap }
+    var slots: Int { min(isMeasured ? measured ?? .max : .max, ownCap, throttled) }
     private var ownCap: Int { share.isWhole || isCapAssumed ? cap : share.part(of: cap) }
     var hasRoom: Bool { running < slots && !isClosed }
     var waiting: Int { queue.count + guestQueue.count }

@@ -1,3 +1,4 @@
+import Dialects
 import Gossip
 import ServerProfiles
 
@@ -6,11 +7,14 @@ extension LocalModel {
     /// Whether requests for a variant may be given a salt. A server that does not know the field ignores it; a gateway may reject it.
     func takesSalt(_ variant: Variant) -> Bool {
         if case .server(let server) = backend, server.isGateway { return false }
+        if hasRefusedSalt { return false }
         guard variant.engine.value != nil else {
             if case .tasks = backend { return true } else { return false }
         }
         return variant.requestRules.takesSalt
     }
+
+    package var hasRefusedSalt: Bool { refused.contains(.cacheSalt) }
 
     /// Whether the server's own Messages route would ignore the salt.
     var messagesRouteDropsSalt: Bool {

@@ -70,6 +70,9 @@ public final class LocalModel: Sendable {
         current = Locked(ServedVariant(declared))
     }
 
+    /// Whether its entry keeps prompt caches private, whether or not its server can.
+    package var wantsSalt: Bool { declaration.withLock { $0.promptCache != .all } }
+
     /// What starts the model; nil if nothing can.
     package var lifecycle: (any ServerLifecycle)? {
         guard let lifecycle = installedLifecycle.withLock({ $0 }), lifecycle.manages(self) else { return nil }

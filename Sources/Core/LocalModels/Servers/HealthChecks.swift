@@ -41,6 +41,8 @@ package final class HealthChecks: Sendable {
         if isDue { _ = request() }
     }
 
+    package var isRequested: Bool { state.withLock { !$0.waiters.isEmpty } }
+
     /// Those who wait for a check. The poller grants them when it has applied the result.
     package func takeRequests() -> [OneShotWaiter] {
         state.withLock { state in
@@ -88,6 +90,13 @@ extension InferenceServer {
 extension LocalModel {
     /// Makes its hosted services be polled soon, which they otherwise are only seldom.
     package func askForPoll() {
-        for server in backend.servers where server.isHosted { server.checks.demand(now: monotonicNanoseconds()) }
+        for server in backend.servers where server.isHosted || mayLetSleep(server) && server.isDown(for: self) {
+            server.checks.demand(now: monotonicNanoseconds())
+        }
+    }
+
+    /// Whether a server is at another place and needs a key, as one that scales to zero does. Polls would keep that awake.
+    package func mayLetSleep(_ server: InferenceServer) -> Bool {
+        server.hasSecrets && !server.isHosted && !server.isGateway && variant.path == .peer
     }
 }

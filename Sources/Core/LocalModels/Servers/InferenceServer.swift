@@ -42,14 +42,16 @@ public final class InferenceServer: Sendable {
 
     /// - Parameter log: Receives operator messages about the server, on every occurrence.
     package init(
-        upstream: Upstream, basePath: String, isExact: Bool = false, headers: FixedHeaders? = nil, isHosted: Bool = false,
+        upstream: Upstream, basePath: String, isExact: Bool = false, query: SecretQuery? = nil, headers: FixedHeaders? = nil,
+        isHosted: Bool = false,
         credential: Credential? = nil, gateway: (any GatewayProfile)? = nil,
         log: @escaping @Sendable (String) -> Void = { _ in }
     ) {
         self.upstream = upstream
-        let paths = ServerPaths(base: basePath, isExact: isExact)
+        let paths = ServerPaths(base: basePath, isExact: isExact, query: query)
         self.paths = paths
-        routePaths = basePath.isEmpty && !isExact ? nil : InferenceRoute.allCases.map { paths.target($0.path.description) }
+        let hasUsualPaths = basePath.isEmpty && !isExact && query == nil
+        routePaths = hasUsualPaths ? nil : InferenceRoute.allCases.map { paths.target($0.path.description) }
         self.headers = headers
         self.isHosted = isHosted
         party = isHosted || gateway != nil ? .otherSite : .ownServer
@@ -66,12 +68,18 @@ public final class InferenceServer: Sendable {
     package var authorization: String? { credential?.authorization }
 
     /// Logs a message. It may quote the server, which may quote its key.
-    package func report(_ message: String) {
-        log(credential.map { String(decoding: $0.hidingKey(in: Array(message.utf8)), as: UTF8.self) } ?? message)
+    package func report(_ message: String) { log(String(decoding: hidingSecrets(in: Array(message.utf8)), as: UTF8.self)) }
+
+    /// One of its errors without its key and the query of its address, which some services quote.
+    package func hidingSecrets(in error: [UInt8]) -> [UInt8] {
+        let withoutKey = credential?.hidingKey(in: error) ?? error
+        return paths.query?.hidingValues(in: withoutKey) ?? withoutKey
     }
 
+    package var hasSecrets: Bool { credential != nil || paths.query != nil }
+
     /// Whether the site is a customer there.
-    package var hasAccount: Bool { credential != nil || isHosted }
+    package var hasAccount: Bool { hasSecrets || isHosted }
 
     /// Why it has refused the site's account. Nil once it has accepted a request again.
     package var accountRefusal: AccountRefusal? {
@@ -82,7 +90,9 @@ public final class InferenceServer: Sendable {
     /// Records that the server has begun a response to a user's request.
     public func didRespond() { hasResponded.store(true, ordering: .relaxed) }
 
-    /// Whether it has done so since the last call.
+    /// Whether it has done so since the last `takeSignOfLife`.
+    package var hasSignOfLife: Bool { hasResponded.load(ordering: .relaxed) }
+
     package func takeSignOfLife() -> Bool { hasResponded.exchange(false, ordering: .relaxed) }
 
     /// When the server last produced text for any request, as far as this node knows, in monotonic nanoseconds. A head does not count: vLLM sends

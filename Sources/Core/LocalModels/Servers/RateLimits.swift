@@ -6,6 +6,19 @@ package final class RateLimits: Sendable {
 
     /// When each wait ends, in monotonic nanoseconds. Services have a limit for each model.
     private let ends = Locked<[String: UInt64]>([:])
+    private let throttles = Locked<[ObjectIdentifier: Throttle]>([:])
+
+    /// The throttle of a model's gate. `apply` is for a new one, and must keep the gate alive.
+    func throttle(of gate: Gate, apply: @escaping @Sendable (Int?) -> Void) -> Throttle {
+        throttles.withLock { throttles in
+            if let known = throttles[ObjectIdentifier(gate)] { return known }
+            // A reload leaves those of replaced gates behind.
+            throttles = throttles.filter { $0.value.isActive }
+            let throttle = Throttle(apply: apply)
+            throttles[ObjectIdentifier(gate)] = throttle
+            return throttle
+        }
+    }
 
     package func record(waitSeconds: Int, for model: String, now: UInt64) {
         ends.withLock { ends in

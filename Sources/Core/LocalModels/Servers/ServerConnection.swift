@@ -36,11 +36,14 @@ package struct ServerConnection: ServerClient {
         var fields: [(StaticString, String)] = [("Accept", server.isGateway ? "application/json" : "*/*")]
         if request.body != nil { fields.append(("Content-Type", request.contentType)) }
         if let authorization, server.headers == nil { fields.append(("Authorization", authorization)) }
-        return try await worker.pool.request(
+        var response = try await worker.pool.request(
             server.upstream, method: request.body == nil ? "GET" : "POST",
             target: server.isGateway ? request.path : server.paths.target(request.path), fields: fields,
             body: request.body ?? [],
             limit: request.maxResponseBytes, deadline: now &+ min(request.timeout ?? timeout, timeout),
             writeFields: { server.headers?.write(to: $0, authorization: authorization) })
+        // Errors reach other sites as the reason for a model's state.
+        if response.status != 200, server.hasSecrets { response.body = server.hidingSecrets(in: response.body) }
+        return response
     }
 }

@@ -22,34 +22,36 @@ package final class ServerPool: Sendable {
         package let name: String
         package let server: InferenceServer
         /// Requests that this node runs there, with those in `waiters`.
-        package fileprivate(set) var running = 0
+        package internal(set) var running = 0
         /// Whether it may be given new requests while it answers.
-        package fileprivate(set) var isOpen: Bool
-        fileprivate var observation = Observation(state: .unknown)
+        package internal(set) var isOpen: Bool
+        var observation = Observation(state: .unknown)
         /// The server's own counts.
-        fileprivate var reported = (running: 0, waiting: 0)
-        fileprivate var measuredSlots: Int?
-        fileprivate var size = ServerSize.single
-        fileprivate var end: End?
+        var reported = (running: 0, waiting: 0)
+        var measuredSlots: Int?
+        /// See `Throttle`.
+        var throttledSlots = Int.max
+        var size = ServerSize.single
+        var end: End?
         /// Others are preferred until this time, in monotonic nanoseconds.
-        fileprivate var avoidedUntil: UInt64 = 0
-        fileprivate var ejection = Ejection()
+        var avoidedUntil: UInt64 = 0
+        var ejection = Ejection()
         let work: WorkTracker
         let pacer: Pacer?
         /// The requests that wait for one of its slots, because it has their prompts cached.
-        fileprivate var waiters: [OneShotWaiter] = []
+        var waiters: [OneShotWaiter] = []
 
         package var state: ModelState { observation.state }
         /// Whether it is left out because it hangs or keeps failing.
         package var isEjected: Bool { ejection.isEjected }
-        fileprivate var isUsable: Bool { isOpen && state == .running }
-        fileprivate var isTrusted: Bool { isUsable && !isEjected }
+        var isUsable: Bool { isOpen && state == .running }
+        var isTrusted: Bool { isUsable && !isEjected }
 
         package var probeFaults: [ProbeFault] { observation.probe?.faults ?? [] }
 
-        fileprivate func has(adapter: String?) -> Bool { adapter.map(observation.adapters.contains) ?? true }
+        func has(adapter: String?) -> Bool { adapter.map(observation.adapters.contains) ?? true }
 
-        fileprivate func hasFailedProbe(of capabilities: Capabilities) -> Bool {
+        func hasFailedProbe(of capabilities: Capabilities) -> Bool {
             !capabilities.isEmpty && probeFaults.contains { !$0.capability.isDisjoint(with: capabilities) }
         }
     }
@@ -69,7 +71,7 @@ package final class ServerPool: Sendable {
         }
     }
 
-    private struct State {
+    struct State {
         var members: [Member] = []
         /// The index of each server in `members`.
         private var indices: [ObjectIdentifier: Int] = [:]
@@ -90,17 +92,12 @@ package final class ServerPool: Sendable {
     }
 
     package let gate: Gate
-    private let declaredSlots: Int?
+    let declaredSlots: Int?
     /// How the slots of a server are found if they are not declared.
-    private let settings: Gate.Settings
-    private let state = Locked(State())
+    let settings: Gate.Settings
+    let state = Locked(State())
     /// Held while the pool's state is applied to its model, so that an older one never replaces a newer one.
     let publishing = Locked(())
-
-    /// How long a server is avoided after it has failed a request, in nanoseconds.
-    private static let avoidance: UInt64 = 2_000_000_000
-    /// A request that has waited this many times as long as another server took is overdue.
-    private static let overdueFactor: UInt64 = 4
 
     /// - Parameter slots: those of each server, if they are declared.
     package init(slots: Int?, settings: Gate.Settings) {
@@ -143,6 +140,7 @@ package final class ServerPool: Sendable {
         for index in inherited.indices {
             inherited[index].running = 0
             inherited[index].waiters = []
+            inherited[index].throttledSlots = .max
         }
         state.withLock { state in
             state.replaceMembers(with: inherited)
@@ -182,7 +180,7 @@ package final class ServerPool: Sendable {
     /// Changes what the last poll of a server showed.
     func amend(_ server: InferenceServer, _ body: (inout Observation) -> Void) { change(server) { body(&$0.observation) } }
 
-    private func change(_ server: InferenceServer, _ body: (inout Member) -> Void) {
+    func change(_ server: InferenceServer, _ body: (inout Member) -> Void) {
         state.withLock { state in
             guard let index = state.index(of: server) else { return }
             let before = offeredSlots(of: state.members[index])
@@ -194,7 +192,9 @@ package final class ServerPool: Sendable {
 
     // MARK: Slots
 
-    package func slots(of member: Member) -> Int {
+    package func slots(of member: Member) -> Int { min(unthrottledSlots(of: member), member.throttledSlots) }
+
+    private func unthrottledSlots(of member: Member) -> Int {
         let known = declaredSlots ?? member.observation.slots.flatMap { $0 > 0 ? $0 : nil }
         guard settings.feedback == .on || settings.feedback == .whereUnknown && known == nil else {
             return known ?? settings.assumedSlots
@@ -208,7 +208,7 @@ package final class ServerPool: Sendable {
     }
 
     /// A server that takes no more requests counts with those that it still runs, which hold slots of the gate.
-    private func resize(_ members: [Member]) {
+    func resize(_ members: [Member]) {
         guard members.contains(where: \.isUsable) else { return }
         let ignoresEjections = !members.contains(where: \.isTrusted)
         var total = 0
@@ -244,186 +244,8 @@ package final class ServerPool: Sendable {
         }
     }
 
-    // MARK: Choosing a server
-
-    /// What the choice of a server depends on.
-    package struct Request {
-        let prompt: PromptPrefixes?
-        let answerTokens: Int
-        /// The name of the LoRA adapter that it is for.
-        let adapter: String?
-        /// What it needs that some servers may do badly.
-        let capabilities: Capabilities
-        /// How long the request may take.
-        var seconds: Double
-        /// Whether it may wait for a full server that has its prompt cached.
-        package var mayWait = true
-        package var priority = Priority.interactive
-
-        package init(for model: LocalModel, prompt: PromptPrefixes?, needs: borrowing RequestNeeds, seconds: Double) {
-            adapter = model.isAdapter ? model.upstreamModel : nil
-            self.prompt = prompt
-            answerTokens = needs.answerTokens
-            capabilities = needs.capabilities.intersection(ProbeResults.avoidedInPools)
-            self.seconds = seconds
-        }
-
-        fileprivate func choose(among options: [ServerChoice.Option], now: UInt64) -> ServerChoice? {
-            ServerChoice(among: options, prompt: prompt, answerTokens: answerTokens, mayWait: mayWait, now: now)
-        }
-    }
-
-    package struct Assignment {
-        package let server: InferenceServer
-        package let work: WorkTracker
-        package let pacer: Pacer?
-        /// Whether the request could move on to another server.
-        package let hasOther: Bool
-        /// Set if the request must first wait for a slot of the server. If it gives up, it must `withdraw`.
-        package fileprivate(set) var turn: (waiter: OneShotWaiter, deadline: UInt64)?
-    }
-
-    package enum Pick {
-        case server(Assignment)
-        /// Every server would end before the request.
-        case endsTooSoon
-        case none
-    }
-
-    /// Picks the server for a request that has its slot. Each pick must be balanced by one `leave`. If all servers are ejected, none is.
-    package func take(for request: Request, excluding tried: [InferenceServer], now: UInt64) -> Pick {
-        state.withLock { state in
-            var options = options(among: state.members, for: request, excluding: tried, now: now)
-            if settings.paces { ServerChoice.applyPaces(to: &options, forRow: request.priority == .batch, now: now) }
-            guard let choice = request.choose(among: options, now: now) else {
-                var brief = request
-                brief.seconds = 0
-                return self.options(among: state.members, for: brief, excluding: tried, now: now).isEmpty
-                    ? .none : .endsTooSoon
-            }
-            // A request that has failed already has no time for experiments.
-            let tested = state.members.lastIndex {
-                tried.isEmpty && $0.ejection.isTestDue(now: now) && $0.isUsable && $0.has(adapter: request.adapter)
-                    && !$0.hasFailedProbe(of: request.capabilities) && $0.end?.outlasts(request.seconds, now: now) ?? true
-            }
-            let chosen = tested ?? choice.member
-            state.members[chosen].running += 1
-            var assignment = Assignment(
-                server: state.members[chosen].server, work: state.members[chosen].work,
-                pacer: state.members[chosen].pacer,
-                hasOther: options.count > 1 || chosen != choice.member)
-            if tested != nil {
-                state.members[chosen].ejection.onTest(now: now)
-            } else if let seconds = choice.waitSeconds {
-                let waiter = OneShotWaiter()
-                state.members[chosen].waiters.append(waiter)
-                assignment.turn = (waiter, now &+ LiveLoad.nanoseconds(seconds))
-            }
-            return .server(assignment)
-        }
-    }
-
-    /// What a request would meet at the server that it would get now.
-    package func outlook(for request: Request, now: UInt64) -> Outlook? {
-        let options = state.withLock { self.options(among: $0.members, for: request, excluding: [], now: now) }
-        return request.choose(among: options, now: now)?.outlook
-    }
-
-    private func options(among members: [Member], for request: Request, excluding tried: [InferenceServer], now: UInt64)
-        -> [ServerChoice.Option]
-    {
-        let needed = request.capabilities
-        let hasSoundServer =
-            !needed.isEmpty
-            && members.contains { $0.isUsable && $0.has(adapter: request.adapter) && !$0.hasFailedProbe(of: needed) }
-        func suits(_ member: Member) -> Bool {
-            member.has(adapter: request.adapter) && !(hasSoundServer && member.hasFailedProbe(of: needed))
-        }
-        let ignoresEjections = !members.contains { $0.isTrusted && suits($0) }
-        // A server whose limit was not measured yet is presumably like the others.
-        let typical = members.reduce(Int.max) { min($0, $1.measuredSlots ?? .max) }
-        var options: [ServerChoice.Option] = []
-        options.reserveCapacity(members.count)
-        for (index, member) in members.enumerated() where ignoresEjections ? member.isUsable : member.isTrusted {
-            guard suits(member), member.end?.outlasts(request.seconds, now: now) ?? true,
-                !tried.contains(where: { $0 === member.server })
-            else { continue }
-            let slots = slots(of: member)
-            let size = member.measuredSlots == nil && declaredSlots == nil ? min(slots, typical) : slots
-            options.append(
-                ServerChoice.Option(
-                    member: index, work: member.work, pacer: member.pacer, slots: slots, taken: member.running,
-                    occupancy: Double(member.running) / Double(size), isAvoided: member.avoidedUntil > now))
-        }
-        return options
-    }
-
-    /// Takes a request out of a server's queue. It must still `leave`.
-    package func withdraw(_ waiter: OneShotWaiter, from server: InferenceServer) {
-        change(server) { $0.waiters.removeAll { $0 === waiter } }
-    }
-
-    package func hasTrustedServer(besides excluded: [InferenceServer]) -> Bool {
-        members.contains { member in member.isTrusted && !excluded.contains { $0 === member.server } }
-    }
-
-    /// Call this before the request's slot is released, so that the next request finds the room.
-    package func leave(_ server: InferenceServer) {
-        let next: OneShotWaiter? = state.withLock { state in
-            guard let index = state.index(of: server) else { return nil }
-            state.members[index].running -= 1
-            if !state.members[index].isTrusted { resize(state.members) }
-            let waiting = state.members[index].waiters.count
-            guard waiting > 0, state.members[index].running - waiting < slots(of: state.members[index]) else { return nil }
-            return state.members[index].waiters.removeFirst()
-        }
-        next?.grant()
-    }
-
-    package func avoid(_ server: InferenceServer, now: UInt64) { change(server) { $0.avoidedUntil = now &+ Self.avoidance } }
-
-    // MARK: Judging servers
-
-    /// - Parameter nanoseconds: how long the answer took.
-    package func recordAnswer(by server: InferenceServer, nanoseconds: UInt64, now: UInt64) {
-        server.didProgress(now: now)
-        judge(server) { $0.onAnswer() }
-        state.withLock { $0.lastAnswer = (now, nanoseconds) }
-    }
-
-    package func recordFailure(of server: InferenceServer, now: UInt64) { judge(server) { $0.onFailure(now: now) } }
-
-    /// Whether a request should leave a server that has sent it nothing. A server that is found to hang is ejected.
-    ///
-    /// - Parameters:
-    ///   - dueAt: when its first byte was due. All times are in monotonic nanoseconds.
-    ///   - allowance: when even a slow server would have shown progress.
-    package func hangs(_ server: InferenceServer, sentAt: UInt64, dueAt: UInt64, allowance: UInt64, now: UInt64) -> Bool {
-        let silence = now - min(max(server.progressAt, sentAt), now)
-        guard silence >= dueAt - min(sentAt, dueAt) else { return false }
-        guard let member = member(server), member.state == .running else { return true }
-        let lastAnswer = state.withLock { $0.lastAnswer }
-        var hangs = member.ejection.hungAt.map { $0 > server.progressAt } ?? false
-        if silence >= allowance - min(sentAt, allowance) { hangs = true }
-        let isOverdue = lastAnswer.at > sentAt && lastAnswer.nanoseconds * Self.overdueFactor < silence
-        judge(server) { ejection in
-            if isOverdue, ejection.onOverdue(sentAt: sentAt, isAlone: member.running == 1) { hangs = true }
-            if hangs { ejection.onHang(now: now) }
-        }
-        return hangs
-    }
-
-    private func judge(_ server: InferenceServer, _ event: (inout Ejection) -> Void) {
-        let isEjected: Bool? = state.withLock { state in
-            guard let index = state.index(of: server) else { return nil }
-            let wasEjected = state.members[index].isEjected
-            event(&state.members[index].ejection)
-            guard state.members[index].isEjected != wasEjected else { return nil }
-            resize(state.members)
-            return !wasEjected
-        }
-        guard let isEjected else { return }
-        server.report(isEjected ? "the server hangs or keeps failing, and is ejected" : "the ejected server answers again")
+    func setThrottledLimit(_ limit: Int?, of server: InferenceServer) {
+        change(server) { $0.throttledSlots = limit ?? .max }
     }
 
     // MARK: The pool as a whole

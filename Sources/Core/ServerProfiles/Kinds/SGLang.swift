@@ -16,7 +16,8 @@ struct SGLang: ServerProfile {
     /// its end.
     let gauges = LoadGauges(
         path: "/metrics", running: ["sglang:num_running_reqs"], waiting: ["sglang:num_queue_reqs"],
-        memory: ["sglang:token_usage"], countedLabels: ["priority": "", "pp_rank": "0", "tp_rank": "0"])
+        memory: ["sglang:token_usage"], countedLabels: ["priority": "", "pp_rank": "0"],
+        repeatingRanks: RepeatingRanks(rank: "tp_rank", group: "dp_rank"))
 
     let requestRules = RequestRules(
         prefixStyle: .fields, thoughtField: .reasoningContent, takesSalt: true, countsInEveryChunk: true)

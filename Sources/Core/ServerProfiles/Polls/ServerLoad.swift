@@ -16,11 +16,18 @@ package struct LoadGauges: Sendable {
     var toolParser: [String] = []
     /// Labels whose series repeat or divide another, each with the one value that counts.
     var countedLabels: [String: String] = [:]
+    var repeatingRanks: RepeatingRanks?
     /// Whether each series of `running` is a data-parallel rank that a request can name.
     var seriesAreRanks = false
     var runningIncludesWaiting = false
     /// The label that tells the models apart, if each has servers of its own.
     var modelLabel: String?
+}
+
+/// The labels of ranks that report the same requests. Only one rank of each group counts.
+struct RepeatingRanks {
+    let rank: String
+    let group: String
 }
 
 extension LoadGauges {
@@ -30,6 +37,7 @@ extension LoadGauges {
             path: path, running: kinds.flatMap(\.running), waiting: kinds.flatMap(\.waiting),
             memory: kinds.flatMap(\.memory), tokens: kinds.flatMap(\.tokens), awake: kinds.flatMap(\.awake))
         for kind in kinds { countedLabels.merge(kind.countedLabels) { first, _ in first } }
+        repeatingRanks = kinds.compactMap(\.repeatingRanks).first
     }
 
     /// The series of one model; nil if they are not told apart.
@@ -60,10 +68,17 @@ package struct ServerLoad: Equatable {
         if running ?? 0 > 0 { running? -= 1 } else if waiting ?? 0 > 0 { waiting? -= 1 }
     }
 
+    mutating func removeAllRequests() {
+        running = running.map { _ in 0 }
+        waiting = waiting.map { _ in 0 }
+        memoryShare = memoryShare.map { _ in 0 }
+    }
+
     /// - Parameter metrics: in Prometheus' text format.
     init(_ metrics: [UInt8], _ names: LoadGauges) {
         let all = [names.running, names.waiting, names.memory, names.tokens, names.awake, names.toolParser].joined()
-        let gauges = PrometheusGauges(metrics, names: Set(all), countedLabels: names.countedLabels)
+        let gauges = PrometheusGauges(
+            metrics, names: Set(all), countedLabels: names.countedLabels, repeating: names.repeatingRanks)
         tokenCount = names.tokens.lazy.compactMap(gauges.counter).first
         memoryShare = names.memory.lazy.compactMap(gauges.mean).first.map { min(max($0, 0), 1) }
         isAsleep = names.awake.contains { gauges[$0] == 0 }
@@ -80,8 +95,9 @@ struct PrometheusGauges {
     private var sums: [String: Double] = [:]
     private var seriesCounts: [String: Double] = [:]
 
-    init(_ text: [UInt8], names: Set<String>, countedLabels: [String: String] = [:]) {
+    init(_ text: [UInt8], names: Set<String>, countedLabels: [String: String] = [:], repeating: RepeatingRanks? = nil) {
         let labels = countedLabels.map { Label(opening: Array("\($0)=\"".utf8), value: Array("\($1)\"".utf8)) }
+        var countedRanks: [ArraySlice<UInt8>?: ArraySlice<UInt8>] = [:]
         for line in text.split(separator: UInt8(ascii: "\n")) where line.first != UInt8(ascii: "#") {
             let end = line.firstIndex { $0 == UInt8(ascii: "{") || $0 == UInt8(ascii: " ") } ?? line.endIndex
             let name = String(decoding: line[..<end], as: UTF8.self)
@@ -89,9 +105,18 @@ struct PrometheusGauges {
                 let space = line.lastIndex(of: UInt8(ascii: " ")),
                 let value = Double(String(decoding: line[line.index(after: space)...], as: UTF8.self)), value.isFinite
             else { continue }
+            if let repeating, let rank = Self.value(of: repeating.rank, in: line) {
+                let group = Self.value(of: repeating.group, in: line)
+                guard countedRanks[group, default: rank] == rank else { continue }
+                countedRanks[group] = rank
+            }
             sums[name, default: 0] += value
             seriesCounts[name, default: 0] += 1
         }
+    }
+
+    private static func value(of label: String, in line: ArraySlice<UInt8>) -> ArraySlice<UInt8>? {
+        line.firstRange(of: Array("\(label)=\"".utf8)).map { line[$0.upperBound...].prefix { $0 != UInt8(ascii: "\"") } }
     }
 
     private struct Label {

@@ -96,7 +96,7 @@ package struct ServerPoll {
             }
             if list.status == 401 { server.log("the server refuses this site's key") }
             guard let cards = list.status == 503 ? [] : try await models(after: list) else {
-                return ServerReading(unlistedState: .failed)
+                return ServerReading(withoutList: list)
             }
             guard !cards.isEmpty, let profile = history.profile else {
                 var report = try await reportWithoutModels(isStarting: list.status == 503)

@@ -25,6 +25,7 @@ package struct ServerReading {
     package var newModels: Set<String> = []
     /// Set if the server has answered 429, which says nothing about its models. 0 if it has named no wait.
     package var rateLimitSeconds: Int?
+    package var accountRefusal: AccountRefusal?
 
     package init(unlistedState: ModelState, reason: String? = nil, error: TransportError? = nil) {
         self.unlistedState = unlistedState
@@ -37,6 +38,19 @@ package struct ServerReading {
         guard response.status == 429 else { return nil }
         self.init(unlistedState: .failed, reason: "its server answers 429 to the node's polls")
         rateLimitSeconds = response.retryAfterSeconds ?? 0
+    }
+
+    /// For a response in place of a list of models.
+    init(withoutList response: BufferedHTTPResponse) {
+        let refusal = AccountRefusal(status: response.status, body: response.body)
+        self.init(unlistedState: .failed, reason: refusal.map { "its server \($0.symptom)" })
+        accountRefusal = refusal
+    }
+
+    /// Takes out the requests that the server has now, because no poll will show their end.
+    package mutating func forgetRequests() {
+        load.removeAllRequests()
+        for name in loads.keys { loads[name]?.removeAllRequests() }
     }
 
     package func load(of model: String) -> ServerLoad { loads[model] ?? load }

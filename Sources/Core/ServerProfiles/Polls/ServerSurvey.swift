@@ -6,6 +6,7 @@ package struct ServerSurvey: Sendable {
     package let kind: String?
     /// Whether it is of a kind that runs models itself.
     package let isEngine: Bool
+    package var keepsCachesPrivate: Bool { ServerKinds.named(kind)?.requestRules.takesSalt == true }
     package private(set) var reportsLoad = false
     package private(set) var models: [ListedModel]
 

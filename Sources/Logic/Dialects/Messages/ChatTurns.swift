@@ -111,7 +111,7 @@ struct ChatTurns {
             }
             hasResults = true
             let result = try result(block["content"] ?? .null, "\(path()).\(index).content")
-            let id = block["tool_use_id"] ?? .null
+            let id = CallSignature.split(block["tool_use_id"]).id
             let status = block["status"]?.text
             let text = Self.label(ofResult: block, status: status) + result.text
             if !runningCalls.isEmpty, let call = id.text, runningCalls.contains(call) {
@@ -178,8 +178,9 @@ struct ChatTurns {
                 // The chat template decides how much of the reasoning the model sees.
                 case "thinking": reasoning += Thought.text(token: block["signature"]) ?? block["thinking"]?.text ?? ""
                 case "tool_use":
-                    calls.append(Self.call(block))
-                    callIDs.add(block["id"])
+                    let (id, signature) = CallSignature.split(block["id"])
+                    calls.append(CallSignature.adding(signature, to: Self.call(block, id: id)))
+                    callIDs.add(id)
                 case "text", "document", "search_result", "compaction", nil:
                     applyToolChanges(of: block)
                     try messageContent.add(block: block, "\(path()).\(index)")
@@ -203,9 +204,9 @@ struct ChatTurns {
         endsWithAssistant = calls.isEmpty
     }
 
-    private static func call(_ block: WireValue) -> WireValue {
+    private static func call(_ block: WireValue, id: WireValue) -> WireValue {
         .members([
-            "id": block["id"] ?? .null, "type": .string("function"),
+            "id": id, "type": .string("function"),
             "function": .members([
                 "name": block["name"] ?? .null, "arguments": ToolArguments.text(block["input"]),
             ]),

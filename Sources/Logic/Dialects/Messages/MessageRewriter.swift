@@ -47,7 +47,9 @@ final class MessageRewriter: ResponseRewriter {
             content.append(
                 .members([
                     "type": .string("tool_use"),
-                    "id": .string(callIDs.claim(call["id"]?.text) ?? "toolu_\(head.id.dropFirst(4))_\(index)"),
+                    "id": .string(
+                        CallSignature.signedID(
+                            callIDs.claim(call["id"]?.text) ?? "toolu_\(head.id.dropFirst(4))_\(index)", of: call)),
                     "name": call["function"]?["name"] ?? .string(""),
                     "input": ToolArguments.object(call["function"]?["arguments"]),
                 ]))

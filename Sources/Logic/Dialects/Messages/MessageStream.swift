@@ -133,10 +133,10 @@ struct MessageStream {
         let id = call["id"]?.text.flatMap { $0.isEmpty ? nil : $0 }
         let arguments = call["function"]?["arguments"] ?? .null
         let text = arguments.isNull ? "" : arguments.text ?? String(decoding: arguments.json, as: UTF8.self)
-        add(arguments: text, name: name, id: id, number: call["index"]?.integer)
+        add(arguments: text, name: name, id: id, number: call["index"]?.integer, of: call)
     }
 
-    private mutating func add(arguments text: String, name: String?, id: String?, number: Int?) {
+    private mutating func add(arguments text: String, name: String?, id: String?, number: Int?, of call: WireValue? = nil) {
         // Some servers omit the call index or always use the same one, so a name with a different id also starts a call.
         var position =
             if let id, name != nil { callsByID[id] } else if let number { callsByNumber[number] } else { lastCall }
@@ -152,7 +152,7 @@ struct MessageStream {
                 return fail(ErrorBody(status: 502, message: "the server sent a part of a tool call that has no beginning"))
             }
             let uniqueID = head.turn.callIDs.claim(id) ?? "toolu_\(head.id.dropFirst(4))_\(calls)"
-            begin(.tool(number: number, id: uniqueID, name: name))
+            begin(.tool(number: number, id: CallSignature.signedID(uniqueID, of: call), name: name))
             calls += 1
             position = blocks.count - 1
             lastCall = position

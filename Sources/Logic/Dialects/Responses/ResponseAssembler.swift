@@ -150,7 +150,7 @@ struct ResponseAssembler {
         if let current { close(current, .completed) }
         let name = call["function"]?["name"]?.text ?? ""
         let id = frame.turn.callIDs.claim(call["id"]?.text) ?? "call_\(frame.name)\(items.count)"
-        let index = open(.call(id: id, tools[name] ?? ClientTool(name: name)))
+        let index = open(.call(id: CallSignature.signedID(id, of: call), tools[name] ?? ClientTool(name: name)))
         items[index].serversCallID = call["id"]?.text
         calls[number] = index
         return index

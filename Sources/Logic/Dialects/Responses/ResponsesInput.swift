@@ -125,13 +125,14 @@ struct ResponsesInput {
 
     // MARK: Tools
 
-    private mutating func call(_ name: String, _ arguments: WireValue?, id: WireValue?) {
+    private mutating func call(_ name: String, _ arguments: WireValue?, id signedID: WireValue?) {
+        let (id, signature) = CallSignature.split(signedID)
         let call = WireValue.members([
-            "id": id ?? .null, "type": .string("function"),
+            "id": id, "type": .string("function"),
             "function": .members(["name": .string(name), "arguments": ToolArguments.text(arguments)]),
         ])
         if list.last?.role != "assistant" || reasoning != nil { addAssistantMessage(nil) }
-        list[list.count - 1].calls.append(call)
+        list[list.count - 1].calls.append(CallSignature.adding(signature, to: call))
         callIDs.add(id)
     }
 
@@ -170,7 +171,7 @@ struct ResponsesInput {
 
     private mutating func addToolResult(_ text: EncodedText, id: WireValue) {
         reasoning = nil
-        list.append(ChatMessage(role: "tool", content: .encoded(text), callID: id))
+        list.append(ChatMessage(role: "tool", content: .encoded(text), callID: CallSignature.split(id).id))
     }
 
     // MARK: Messages

@@ -33,6 +33,14 @@ public struct EncodedText: Sendable, ExpressibleByStringLiteral {
 
     public var isEmpty: Bool { count == 0 }
 
+    /// Whether it has a word that needs no escapes.
+    public func contains(_ word: String) -> Bool {
+        var word = word
+        return word.withUTF8 { word in
+            withBytes { text in text.indices.contains { text[$0] == word.first && text[$0...].starts(with: word) } }
+        }
+    }
+
     @inline(__always)
     func withBytes<Result>(_ body: (UnsafeBufferPointer<UInt8>) -> Result) -> Result {
         switch storage {

@@ -155,7 +155,7 @@ public final class ConnectionPool {
 /// A small, fully buffered response.
 public struct BufferedHTTPResponse: Sendable {
     public let status: Int
-    public let body: [UInt8]
+    public var body: [UInt8]
     public let retryAfterSeconds: Int?
 
     public init(status: Int, body: [UInt8], retryAfterSeconds: Int? = nil) {

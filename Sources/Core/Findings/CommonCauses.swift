@@ -1,0 +1,75 @@
+import Base
+import OperatingSystem
+
+/// Gives one cause one finding, however many models it touches.
+extension MeshFindings {
+    /// A cause that is named is common to two models. Without a name, it takes more to tell one.
+    private static let minModelsWithReason = 2
+    private static let minModelsWithoutReason = 4
+
+    private struct Outage: Hashable {
+        let site: String
+        let node: String
+        let state: String
+        let reason: String?
+    }
+
+    /// Joins the findings of the models that are broken at one node in the same way.
+    func joiningOutages(in findings: [Finding]) -> [Finding] {
+        let reported = Set(findings.filter { $0.name == "backend" }.map { [$0.site, $0.node, $0.model] })
+        var outages: [Outage: [String]] = [:]
+        for model in catalog.models {
+            for place in model.sites where reported.contains([place.site, place.node, model.id]) {
+                let outage = Outage(site: place.site, node: place.node, state: place.state, reason: place.stateReason)
+                outages[outage, default: []].append(model.id)
+            }
+        }
+        let common = outages.filter { outage, models in
+            models.count >= (outage.reason == nil ? Self.minModelsWithoutReason : Self.minModelsWithReason)
+        }
+        return common.map(finding).sorted { $0.what < $1.what }.reduce(findings) { $0.explained(by: $1) }
+    }
+
+    private func finding(on outage: Outage, of models: [String]) -> Finding {
+        let reason = outage.reason.map { ": \($0)" } ?? ""
+        var finding = Finding.warn(
+            "backend", "\(models.listed) are \(outage.state) at \(outage.site)/\(outage.node)\(reason)",
+            Self.advice(onBrokenBackend: outage.reason)
+        ).about(site: outage.site, node: outage.node)
+        finding.models = models
+        return finding
+    }
+
+    static func advice(onBrokenBackend reason: String?) -> String { "check its server: meshnode doctor, there" }
+}
+
+extension [Finding] {
+    /// The findings with a cause in place of those that say only that its models are broken there, or lost.
+    package func explained(by cause: Finding) -> [Finding] {
+        let models = Set(cause.affectedModels)
+        func isOfBackend(_ finding: Finding) -> Bool {
+            let isThere = finding.site == cause.site && finding.node == cause.node
+            return finding.name == "backend" && isThere && models.isSuperset(of: finding.affectedModels)
+        }
+        let broken = Set(filter(isOfBackend).flatMap(\.affectedModels))
+        func isEffect(_ finding: Finding) -> Bool {
+            isOfBackend(finding) || finding.lacksSites == true && broken.isSuperset(of: finding.affectedModels)
+        }
+        let effects = filter(isEffect)
+        let losses = effects.filter(\.isLoss)
+        var joined = cause
+        joined.since = cause.since ?? effects.compactMap(\.since).min()
+        guard !losses.isEmpty else { return filter { !isEffect($0) } + [joined] }
+        joined.level = .fail
+        joined.alert = Finding.Alert.modelLost.rawValue
+        joined.lostModels = losses.flatMap { $0.lostModels ?? $0.affectedModels }
+        let requests = losses.compactMap(\.requests)
+        joined.requests = requests.isEmpty ? nil : requests.reduce(0, +)
+        joined.users = losses.compactMap(\.users).max()
+        return [joined] + filter { !isEffect($0) }
+    }
+}
+
+extension Finding {
+    fileprivate var isLoss: Bool { alert == Alert.modelLost.rawValue }
+}
