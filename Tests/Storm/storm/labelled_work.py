@@ -18,7 +18,7 @@ from .history import Call, Data, Nature, Place, Recorder
 from .inference import prompt_text
 from .labels import MARK_DIGITS, describe_data, marks_in
 from .node import Node
-from .topology import DATA_MARK, DATA_TOKENS, DATA_USER, GROUP, LABEL, ON_SITE_LABEL, SITES
+from .topology import DATA_MARK, DATA_TOKENS, DATA_USER, GROUP, LABEL, ON_SITE_LABEL, PAID_MODEL, SITES
 
 MEAN_GAP_SECONDS = 1.5
 #: New sequences are left out beyond this.
@@ -66,7 +66,8 @@ class Sequence:
         self.stored: dict[str, Data] = {}
 
     async def run(self) -> None:
-        weights = {self.run_table: 3, self.run_response: 2, self.ask_group: 2, self.run_batch: 1}
+        weights = {self.run_table: 3, self.run_response: 2, self.ask_group: 2, self.run_batch: 1,
+                   self.use_paid_service: 2}
         [way] = self.chance.choices(list(weights), list(weights.values()))
         await way()
         for path, data in self.stored.items():
@@ -80,6 +81,16 @@ class Sequence:
         body = {**chat_body(GROUP, data.mark, Nature.PLAIN, DATA_TOKENS), "stream": True}
         headers = {**terms(self.first_labels, sites), "Mesh-Resume": "continue", "Mesh-Deadline": str(PATIENCE_SECONDS)}
         await self.call(data, self.home, "POST", CHAT, headers, json=body)
+
+    async def use_paid_service(self) -> None:
+        """Its errors reach clients in each API, and are stored with the work that outlasts a request."""
+        self.model = PAID_MODEL
+        self.first_labels = self.later_labels = []
+        data = self.new_data("a request to a paid service", self.home, [])
+        body = chat_body(PAID_MODEL, data.mark, Nature.PLAIN, DATA_TOKENS)
+        for route in (CHAT, "/v1/messages"):
+            await self.call(data, self.home, "POST", route, {"Mesh-Deadline": str(PATIENCE_SECONDS)}, json=body)
+        await self.chance.choice([self.run_table, self.run_response, self.run_batch])()
 
     async def run_response(self) -> None:
         data = self.new_data("a background response", self.home, self.first_labels)

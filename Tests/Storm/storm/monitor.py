@@ -62,6 +62,8 @@ def add_finding(sample: HealthSample, finding: dict[str, Any]) -> None:
     sample.findings.append(finding["what"])
     if finding.get("model"):
         sample.models.append(finding["model"])
+    elif finding.get("models"):
+        sample.models += finding["models"]
     elif found := FAILING_MODELS.search(finding["what"]):
         sample.models += found[1].split(", ")
         if found[2]:

@@ -15,6 +15,7 @@ from .history import NEVER, History, Kind, Recorder, Recovery
 from .labelled_work import LabelledWork
 from .monitor import Monitor
 from .node import SetupError
+from .paid_service import PaidService
 from .replicas import ReplicatedSite
 from .topology import OFFERS, SITES
 
@@ -40,8 +41,12 @@ async def run_storm(seed: int, seconds: float, program: pathlib.Path, old_progra
         left_out = federation.machine.left_out
         if not old_program:
             left_out[Kind.UPGRADE] = "the last release's program is not available"
+        service = stack.enter_context(contextlib.closing(PaidService(recorder, seed)))
+        # The last release passes a key on.
+        service.add_to(next(federation.nodes[site] for site in SITES[1:] if site not in upgraded))
         await federation.start()
         await warm_up(federation, seed)
+        service.record_key()
         await blow(federation, [step for step in steps if step.kind not in left_out], seed, seconds, program)
         if recorder.history.has_recovered:
             recorder.history.books = await inspection.read_books(federation)

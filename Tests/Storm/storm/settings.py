@@ -105,8 +105,8 @@ def change(settings: Settings, site: str, chance: random.Random) -> list[str]:
     """Changes a few settings in place, and returns their names. The node keeps offering what it did."""
     changed = assign(settings, node_changes(settings), chance)
     # A seed draws the same changes with and without the swapped models.
-    swapped = [entry for entry in settings["models"] if entry["id"] in topology.SWAPPED_MODELS]
-    others = [entry for entry in settings["models"] if entry not in swapped]
+    kept = [entry for entry in settings["models"] if entry["id"] in (*topology.SWAPPED_MODELS, topology.PAID_MODEL)]
+    others = [entry for entry in settings["models"] if entry not in kept]
     for entry in others:
         if chance.random() < 0.7:
             changes = model_changes(topology.offer_of(site, entry["id"]), entry["backend"])
@@ -116,7 +116,7 @@ def change(settings: Settings, site: str, chance: random.Random) -> list[str]:
             job["setup"] = next(setup for setup in SETUPS if setup != job.get("setup"))
             changed.append("sharedJobs")
     chance.shuffle(others)
-    settings["models"] = others + swapped
+    settings["models"] = others + kept
     return changed
 
 

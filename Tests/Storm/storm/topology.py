@@ -56,6 +56,8 @@ LABEL = "export-controlled"
 LABEL_SITE = "beta"
 #: A label that keeps data at its entry site. All sites accept it, so that nothing but its path holds the data back.
 ON_SITE_LABEL = "phi"
+#: The model of a paid service. Only the labelled work asks for it.
+PAID_MODEL = "paid"
 #: A model group. Only gamma has its first member.
 GROUP = "either"
 GROUP_MEMBERS = ("single", "shared")
