@@ -2,8 +2,8 @@
 # The level --long of scripts/test, which reads this file. Each part runs alone, and takes under an hour on two cores.
 
 list_parts() {
-    printf '%s\n' unit-tests turns-on-slurm turns-on-pbs turns-on-one-machine globus slurm pbs vllm clients openid \
-        storms-1 storms-2 long-storm compatibility meshes ways-and-rules growth fuzzing
+    printf '%s\n' unit-tests turns-on-slurm turns-on-pbs turns-on-one-machine globus slurm pbs vllm newest-servers \
+        clients openid storms-1 storms-2 long-storm compatibility meshes ways-and-rules growth fuzzing
     simulations=$(scripts/simulate --long --list-parts) || return
     printf '%s\n' "$simulations" | sed 's/^/simulate-/'
 }
@@ -20,7 +20,7 @@ prepare_part() { # name
     case $1 in
     turns-on-slurm) scripts/check-slurm --prepare && scripts/check-vllm --prepare --all ;;
     turns-on-pbs) [ -z "${OPENPBS:-}" ] || { scripts/check-pbs --prepare && scripts/check-vllm --prepare --all; } ;;
-    turns-on-one-machine | vllm) scripts/check-vllm --prepare --all ;;
+    turns-on-one-machine | vllm | newest-servers) scripts/check-vllm --prepare --all ;;
     globus | clients | openid) "scripts/check-$1" --prepare ;;
     slurm) scripts/check-slurm --prepare && scripts/check-vllm --prepare && prepare_releases ;;
     pbs) [ -z "${OPENPBS:-}" ] || { scripts/check-pbs --prepare && prepare_releases; } ;;
@@ -40,6 +40,7 @@ run_part() { # name
     slurm) scripts/check-slurm -m long -k "not six_real_models" ;;
     pbs) check_pbs -k "not six_real_models" ;;
     vllm) scripts/check-vllm --all -k "not test_turns.py" ;;
+    newest-servers) scripts/check-vllm --newest -k "test_answers or test_faults or test_litellm or test_ollama or test_probes" ;;
     storms-1 | storms-2) run_storms --storms 10 ;;
     # Long enough to show what keeps growing.
     long-storm) run_storms --seconds 900 ;;
