@@ -85,6 +85,7 @@ package final class BackendsCapability: Capability {
     package func register(in registry: inout Registry) {
         callbacks.register(in: &registry)
         registerPin(in: &registry)
+        registerStop(in: &registry)
         registerProbe(in: &registry)
         registry.replicas.stores.append(ReplicatedPins(models: served))
         registry.replicas.sharedLimits.append {

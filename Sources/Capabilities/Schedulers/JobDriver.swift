@@ -295,12 +295,20 @@ struct JobDriver {
         guard event == .failed else { return log.info(line) }
         // The log of a server that has had requests may quote them.
         guard job.id != nil, !job.hasAttached else { return log.warning(line) }
-        if let reportedLog { return log.warning("\(line) log=\(Self.quote(reportedLog))") }
+        let log = log
+        @Sendable func explain(with jobLog: String) {
+            log.warning("\(line) log=\(Self.quote(jobLog))")
+            guard let errorLine = ErrorLine.find(in: jobLog) else { return }
+            model.state.withLock {
+                $0.planner.onErrorLine(errorLine, of: job.name, now: JobClock.now)
+                $0.hasChanged = true
+            }
+        }
+        if let reportedLog { return explain(with: reportedLog) }
         guard job.sharedJob == nil else { return log.warning(line) }
         let (access, launcher) = model.scheduler(of: job)
-        let command = SchedulerQueue.Command(key: "log \(job.name)") { [log] in
-            let text = try? launcher?.log(ofJobNamed: job.name)
-            log.warning("\(line) log=\(Self.quote(text ?? ""))")
+        let command = SchedulerQueue.Command(key: "log \(job.name)") {
+            explain(with: (try? launcher?.log(ofJobNamed: job.name)) ?? "")
         }
         queue(of: access).add(command)
     }

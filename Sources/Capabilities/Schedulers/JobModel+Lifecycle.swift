@@ -45,6 +45,20 @@ extension JobModel: ServerLifecycle {
         wake()
     }
 
+    func stop(_ model: LocalModel, reason: String) -> String? {
+        defer { wake() }
+        return state.withLock { state in
+            guard state.access.scheduler != .none else {
+                return "its servers are attached by hand: see meshnode jobs cancel"
+            }
+            if let refusal = state.planner.refusalToStop(id, now: JobClock.now) { return refusal }
+            state.directives += state.planner.onStop(reason: reason, now: JobClock.now)
+            state.hasChanged = true
+            for name in state.servers.keys { Self.applyToPool(name, state) }
+            return nil
+        }
+    }
+
     func carryOutPlan(for model: LocalModel) { model.poolDidChange() }
 
     func adjust(_ observation: Observation) -> Observation { observation }

@@ -175,7 +175,7 @@ final class JobModel: Sendable {
             $0.attachments[name]?.manual?.isReleased = true
             $0.hasChanged = true
         }
-        update { $0.onCancel(name, reason: reason) }
+        update { $0.onCancel(name, reason: reason, now: JobClock.now) }
     }
 
     /// Where a job's commands run.

@@ -22,6 +22,7 @@ extension JobsCapability {
             "secondsLeft": .maybe(.integer), "running": .maybe(.integer), "slots": .maybe(.integer), "nodeHours": .number,
             "forOtherSites": .boolean, "purpose": .maybe(.text), "gpus": .maybe(.integer), "gpuHours": .number,
             "foundGpus": .maybe(.integer), "faultyGpus": [.integer],
+            "avoidedHosts": [["hosts": .text, "reason": .maybe(.text), "secondsLeft": .integer]],
         ]
         let problem: Schema = [
             "kind": .enumeration(JobProblem.Kind.self), "job": .maybe(.text), "what": .text, "advice": .text,
@@ -47,12 +48,12 @@ extension JobsCapability {
             .init(
                 .operators, "The end of a job's log",
                 query: [.init(name: "job", text: "the job's id or name", isRequired: true)],
-                response: ["job": .text, "log": .text]))
+                response: ["job": .text, "log": .text, "file": .text]))
         registry.route(
             "job_cancel", .post, "/mesh/jobs/cancel", role: .operate, handler: cancelJob,
             .init(
                 .operators, "End a job once its server has no more requests",
-                text: "Another takes its place if one is needed.",
+                text: "Another takes its place only for a new or waiting request, a pin or a minimum.",
                 body: .init(schema: ["job": .text], example: #"{"job":"4711"}"#), response: ["job": .text]))
         registry.route(
             "job_attach", .post, "/mesh/jobs/attach", role: .operate, handler: makeScript,
@@ -103,7 +104,7 @@ extension JobsCapability {
         item.objects("problems", state.problems(now: now)) { item, problem in
             item.field("kind", problem.kind.rawValue)
             item.field("job", problem.job)
-            item.field("what", problem.text)
+            item.field("what", problem.textForOperators)
             item.field("advice", problem.kind.advice)
         }
         item.objects("jobs", JobRow.all(of: state, now: now)) { $1.write(to: &$0) }
@@ -133,7 +134,7 @@ extension JobsCapability {
         // A shared job that was removed may have had an endpoint.
         let mayHaveEndpoint = scheduler.access.endpoint != nil || scheduler.access.sharedJob != nil
         guard mayHaveEndpoint, job.hasAttached else { return (state.logs[name], state.launcher) }
-        let rest = "\nmeshnode: the rest is only on the login node, in ~/.meshnode/jobs/\(name).log\n"
+        let rest = "\nmeshnode: the rest is only on the login node, in \(JobScript.logFile(of: name))\n"
         return (state.startLogs[name].map { $0 + rest }, scheduler.launcher)
     }
 
@@ -154,6 +155,7 @@ extension JobsCapability {
             JSONWriter.object {
                 $0.field("job", name)
                 $0.field("log", text)
+                $0.field("file", JobScript.logFile(of: name))
             })
     }
 
@@ -174,7 +176,15 @@ extension JobsCapability {
     private func cancelJob(_ call: HTTPCall) async throws(APIError) {
         let (model, name) = try job(try await field("job", of: call))
         let actor = call.actor
-        await order(.cancel(reason: "\(actor) has cancelled it"), for: name, of: model)
+        let action = JobOrder.Action.cancel(reason: "\(actor) has cancelled it")
+        // The models in a shared job would otherwise move to a new one.
+        for tenant in models {
+            let servers = tenant.state.withLock {
+                $0.planner.memory.jobs.filter { !$0.hasEnded && $0.assignment?.job == name }
+            }
+            for server in servers { await order(action, for: server.name, of: tenant) }
+        }
+        await order(action, for: name, of: model)
         audit.record(.operator, actor: actor, subject: "job \(name)", detail: "cancel")
         await call.json(JSONWriter.object { $0.field("job", name) })
     }
@@ -224,6 +234,7 @@ private struct JobRow {
     var faultyGPUs: [Int] = []
     /// Whether its model's estimate has passed.
     var isLate = false
+    var avoidedHosts: [Planner.AvoidedHost] = []
 
     static func all(of state: JobModel.State, now: Double) -> [JobRow] {
         let manual = state.attachments.sorted { $0.key < $1.key }.compactMap { name, attachment -> JobRow? in
@@ -245,7 +256,7 @@ private struct JobRow {
                 name: $0.name, state: $0.state, reason: $0.reason, job: $0, hosts: $0.run?.hosts,
                 server: state.servers[$0.name], now: now, purpose: state.planner.purpose(of: $0, now: now),
                 foundGPUs: inventories[$0.name]?.gpus, faultyGPUs: state.sharing?.placement.faultyGPUs[$0.name] ?? [],
-                isLate: isLate)
+                isLate: isLate, avoidedHosts: state.planner.avoidedHosts(of: $0, now: now))
         } + manual
     }
 
@@ -270,6 +281,11 @@ private struct JobRow {
         item.field("foundGpus", foundGPUs)
         item.key("faultyGpus")
         item.value(json: "\(faultyGPUs)")
+        item.objects("avoidedHosts", avoidedHosts) { item, avoided in
+            item.field("hosts", avoided.hosts)
+            item.field("reason", avoided.reason)
+            item.field("secondsLeft", Int(avoided.secondsLeft))
+        }
         item.field("gpuHours", job?.hours.gpus ?? 0)
         item.field("forOtherSites", job?.isForGuests ?? false)
     }

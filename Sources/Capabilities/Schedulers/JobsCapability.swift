@@ -73,6 +73,7 @@ package final class JobsCapability: Capability {
         registerRoutes(in: &registry)
         replication?.register(in: &registry.replicas)
         registry.metrics.append(addMetrics)
+        registry.problems.append(failures)
         registry.healthReports.append { health in
             for model in self.models {
                 let (error, problems) = model.state.withLock { ($0.planner.schedulerError, $0.problems(now: JobClock.now)) }
@@ -83,6 +84,19 @@ package final class JobsCapability: Capability {
                         NodeHealth.JobProblem(
                             model: model.id, what: problem.text, advice: problem.kind.advice, waiting: waiting))
                 }
+            }
+        }
+    }
+
+    /// Why models have no server, with the words of their logs. The node's health, which other sites get, lacks those.
+    private func failures() -> [NodeProblem] {
+        let place = "\(configuration.site)/\(configuration.node)"
+        return models.flatMap { model in
+            let (problems, tenants) = model.state.withLock { ($0.problems(now: JobClock.now), $0.sharing?.tenants ?? []) }
+            return problems.filter(\.isFailure).map { problem in
+                NodeProblem(
+                    "job", at: configuration.node, "\(model.id) at \(place): \(problem.textForOperators)",
+                    advice: problem.kind.advice, models: [model.id] + tenants.map(\.model.id))
             }
         }
     }
@@ -116,9 +130,21 @@ package final class JobsCapability: Capability {
 
     /// Jobs outlive the node, and attach again when it is back.
     package func beginShutdown() {
-        for model in models { model.stopWatchingServers() }
+        for model in models {
+            model.stopWatchingServers()
+            if replication?.hasFitReplica(for: model, now: JobClock.now) != true { nameRemainingJobs(of: model) }
+        }
         isStopping.raise()
         wakeup.signal()
+    }
+
+    private func nameRemainingJobs(of model: JobModel) {
+        let (jobs, backend) = model.state.withLock { ($0.planner.memory.jobs, $0.backend) }
+        let time = backend.map { " for up to \(Lifetime.text(seconds: Int64($0.orphanSeconds)))" } ?? ""
+        for job in jobs where !job.hasEnded && job.sharedJob == nil {
+            let fate = job.run == nil ? "stays in the queue" : "keeps its GPUs\(time), and waits for this node"
+            log.info("job \(job.id ?? job.name) of \(model.id) \(fate); meshnode stop MODEL ends jobs while the node runs")
+        }
     }
 
     package var isIdle: Bool { hasStopped.isRaised || !isRunning.load(ordering: .relaxed) }

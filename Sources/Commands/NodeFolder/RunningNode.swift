@@ -46,7 +46,7 @@ package struct RunningNode {
     }
 
     /// The node that has the state's lock open. Other commands take that lock too, and a SIGHUP would end them.
-    private var process: pid_t? {
+    package var process: pid_t? {
         guard let lock = Self.identity(of: "\(stateDirectory)/\(StateDirectory.lockName)") else { return nil }
         let commands = [CommandName.serve, .share].map { ArraySlice($0.rawValue.utf8) }
         return DirectoryNames.all(in: "/proc").compactMap { pid_t($0) }.first { process in

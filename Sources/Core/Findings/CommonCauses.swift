@@ -53,7 +53,9 @@ extension [Finding] {
         }
         let broken = Set(filter(isOfBackend).flatMap(\.affectedModels))
         func isEffect(_ finding: Finding) -> Bool {
-            isOfBackend(finding) || finding.lacksSites == true && broken.isSuperset(of: finding.affectedModels)
+            // The node that has a failed job knows more about it than its health tells.
+            if finding.name == "job", cause.name == "job", cause.what.hasPrefix(finding.what) { return true }
+            return isOfBackend(finding) || finding.lacksSites == true && broken.isSuperset(of: finding.affectedModels)
         }
         let effects = filter(isEffect)
         let losses = effects.filter(\.isLoss)

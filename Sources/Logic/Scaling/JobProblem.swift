@@ -2,12 +2,13 @@
 package struct JobProblem: Sendable, Equatable {
     package enum Kind: String, CaseIterable, Sendable {
         case rejected, failing, held, unrunnable, overdue, limited, suspended, unlisted, stuck, budget, recipe
-        case gpus, crowded, swapping, outdated, loading, faulty
+        case gpus, crowded, swapping, outdated, loading, faulty, unreachable
 
         package var advice: String {
             switch self {
             case .rejected: "correct the job's options or its account; meshnode doctor tries them"
             case .failing: "read its log with meshnode jobs log, and correct its setup or command"
+            case .unreachable: "open the mesh port to compute nodes, or set backend.nodeAddress or backend.proxy"
             case .held: "release it with scontrol release or qrls, or end it with meshnode jobs cancel"
             case .unrunnable: "correct the job's options or walltimeSeconds, and reload"
             case .overdue: "check that the queue runs and has hosts that fit the job's options"
@@ -32,6 +33,12 @@ package struct JobProblem: Sendable, Equatable {
     package let job: String?
     /// What is wrong, with the scheduler's own words.
     package let text: String
+    /// The line of the job's log that tells why, which stays at this site.
+    package var errorLine: String?
+
+    package var textForOperators: String { text + (errorLine.map { ", and its log says: \($0)" } ?? "") }
+    /// Whether it is why the model has no server.
+    package var isFailure: Bool { [.rejected, .failing, .unreachable].contains(kind) }
 }
 
 extension JobProblem {
@@ -57,7 +64,9 @@ extension Planner {
         if !serving.contains(where: \.isPlanned), let endsAt = serving.compactMap({ $0.run?.endsAt }).max() {
             text = "its last server ends in \(Self.minutes(endsAt - now)), and its successor \(failure.cause)"
         }
-        return JobProblem(kind: failure.stage == .submission ? .rejected : .failing, job: nil, text: text)
+        guard failure.stage != .submission else { return JobProblem(kind: .rejected, job: nil, text: text) }
+        let kind: JobProblem.Kind = failure.cause == JobReport.Ending.unreached.text ? .unreachable : .failing
+        return JobProblem(kind: kind, job: nil, text: text, errorLine: memory.jobs.last(where: \.hasFailed)?.errorLine)
     }
 
     private func problem(of job: Job, now: Double) -> JobProblem? {

@@ -104,6 +104,10 @@ package struct Planner: Sendable {
     var jobsWithUnconfirmedEnd: Set<String>
     /// The jobs that someone else has cancelled.
     var cancelledJobs: Set<String>
+    /// Since when each job that the scheduler ends has been seen to end.
+    var endingSince: [String: Double] = [:]
+    /// When a person last ended a job. Earlier requests are no reason for another.
+    var demandForgottenAt = -Double.infinity
     /// When a shared job was last replaced for its GPUs.
     var replacedAt = -Double.infinity
     /// When the hosts of each job with a faulty GPU were last added to those to avoid. The scheduler may have rejected that since.
@@ -145,6 +149,7 @@ package struct Planner: Sendable {
 
         var directives = observeServers(seconds: seconds, now: now)
         countHours(seconds: elapsed, now: now)
+        noteEndings(now: now)
         // In a shared job, each grant brings a new estimate.
         if settings.tenancy == nil { followEstimate(now: now) }
 
@@ -186,6 +191,7 @@ package struct Planner: Sendable {
         noteUse(arrivals, now: now)
         usage.noteAsk(by: requester, now: now)
         if memory.demanded == 0 { setDemand(1, "it was requested") }
+        memory.isDemandMet = nil
         lending.isHandingOver = false
     }
 
@@ -233,11 +239,6 @@ package struct Planner: Sendable {
         memory.backoff = Backoff()
         schedulerError = nil
         listing = (beganAt: now.nextDown, endedAt: -.infinity)
-    }
-
-    /// The operator wants a job to end. Another takes its place if one is needed.
-    package mutating func onCancel(_ name: String, reason: String) -> [Directive] {
-        indices { $0.name == name && $0.isLive }.map { release($0, reason) }
     }
 
     mutating func release(_ index: Int, _ reason: String) -> Directive {

@@ -18,6 +18,8 @@ package enum Thresholds {
     static let unlistedTimeoutSeconds = 180.0
     /// A job that is still listed after its cancellation is cancelled again after this time.
     static let cancelRetrySeconds = 30.0
+    /// How long it may take until a listing shows why a job without requests was ended.
+    static let causeOfEndSeconds = 15.0
     static let maxEndedJobs = 20
 
     // MARK: Servers
@@ -49,7 +51,7 @@ package enum Thresholds {
     static let maxRejectionBackoffSeconds = 300.0
     /// A server that has answered for this long resets the backoff.
     static let stableSeconds = 600.0
-    /// The hosts of this many failed starts are avoided, each for this long.
+    /// The hosts of this many faults are avoided, each for this long.
     static let maxAvoidedHosts = 4
     static let hostAvoidanceSeconds = 3600.0
 

@@ -37,6 +37,18 @@ struct ServerDriver: ServerLifecycle {
 
     func pin(_ isPinned: Bool) { server.pin(isPinned) }
 
+    func stop(_ model: LocalModel, reason: String) -> String? {
+        guard server.launcher != .load else { return "its server loads and unloads models by itself" }
+        // A stop command cannot wait for requests.
+        guard !model.gate.isBusy else { return "it has requests: try again once they have ended" }
+        var refusal: String?
+        server.apply { planner, now in
+            refusal = planner.refusalToStop(model.id, now: now)
+            return refusal == nil ? planner.onStop(reason: reason, now: now) : []
+        }
+        return refusal
+    }
+
     func adjust(_ observation: Observation) -> Observation { server.adjust(observation) }
 
     func didPoll(_ model: LocalModel) {

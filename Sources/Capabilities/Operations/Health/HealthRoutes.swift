@@ -107,7 +107,7 @@ extension OperationsCapability {
     private var ownProblems: [Finding] {
         api.registry.current.problems.flatMap { $0() }.map { problem in
             var finding = Finding.warn(problem.name, problem.what, problem.advice).about(
-                site: meshState.me.site, node: problem.node)
+                site: meshState.me.site, node: problem.node, model: problem.name == "job" ? problem.models.first : nil)
             finding.models = problem.models.isEmpty ? nil : problem.models
             return finding
         }

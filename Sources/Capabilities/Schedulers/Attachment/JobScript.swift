@@ -80,6 +80,9 @@ enum JobScript {
     /// The folder of the jobs' logs, as a word of the shell.
     static let logFolder = #""$HOME"/.meshnode/jobs"#
 
+    /// A job's log, as its user would type it on the cluster.
+    static func logFile(of name: String) -> String { "~/.meshnode/jobs/\(name).log" }
+
     /// The Python modules of a shared job. Each imports only those before it.
     private static let sharingModules = """
         # module: gpus

@@ -18,6 +18,7 @@ import http.client
 import json
 import os
 import queue
+import re
 import resource
 import secrets
 import select
@@ -56,6 +57,14 @@ MAX_SURGE = 44
 #: The node closes a spare connection well before this age, unless the network has lost it.
 SPARE_SECONDS = 120.0
 LOG_TAIL_BYTES = 8192
+#: Once its server has ended, a job reports a longer end of its log, and some errors from the part before.
+LAST_TAIL_BYTES = 28 << 10
+SEARCHED_LOG_BYTES = 4 << 20
+MAX_EARLIER_ERRORS = 20
+ERROR_LINE_BYTES = 300
+#: A job that has never had a connection to a node gives up after this time. Only its exit code can tell the node.
+UNREACHED_SECONDS = 75.0
+UNREACHED_EXIT_CODE = 69
 #: At this size the log file loses what was written since the server attached.
 MAX_LOG_BYTES = 64 << 20
 #: The node needs a listing to confirm a job, so reports may fail for this long before that is worth logging.
@@ -113,6 +122,10 @@ class Refused(Exception):
     """The node will never accept this job."""
 
 
+class Unreached(Refused):
+    """The job has never had a connection to the node."""
+
+
 class Log:
     """Writes to the job's log file and to standard output, and keeps the end for the node."""
 
@@ -152,6 +165,26 @@ class Log:
             with contextlib.suppress(OSError):
                 self.kept_bytes = os.fstat(self.file).st_size
 
+    def recall_errors(self) -> None:
+        """Widens the tail, because the cause of a failure may stand far before the log's end."""
+        if self.file is None:
+            return
+        with contextlib.suppress(OSError), self.lock:
+            start = max(os.fstat(self.file).st_size - SEARCHED_LOG_BYTES, 0)
+            text = os.pread(self.file, SEARCHED_LOG_BYTES, start)
+            # A full disk has kept the last lines out of the file.
+            if not text.endswith(self.tail):
+                return
+            earlier, tail = text[:-LAST_TAIL_BYTES], text[-LAST_TAIL_BYTES:]
+            errors = [
+                line[:ERROR_LINE_BYTES]
+                for line in earlier.splitlines()
+                if re.search(rb"(Error|Exception|error):", line)
+            ]
+            kept = list(dict.fromkeys(errors))[-MAX_EARLIER_ERRORS:]
+            gap = [b"meshnode: of the lines up to here, only errors are shown"] if earlier else []
+            self.tail = b"\n".join([*kept, *gap, tail])
+
     def copy(self, output: IO[bytes]) -> None:
         while data := os.read(output.fileno(), 65536):
             self.write(data)
@@ -163,6 +196,7 @@ class Node:
     def __init__(self, contact: Contact, fields: dict[str, str]) -> None:
         self.contact, self.fields = contact, fields
         self.reports: http.client.HTTPConnection | None = None
+        self.was_reached = False
         self.trust(contact.issuer)
 
     def trust(self, issuer: str) -> None:
@@ -179,6 +213,7 @@ class Node:
         if ("URI", self.contact.node) not in (connection.getpeercert() or {}).get("subjectAltName", ()):
             connection.close()
             raise ssl.SSLCertVerificationError(f"the certificate is not that of {self.contact.node}")
+        self.was_reached = True
         return connection
 
     def open_spare(self) -> ssl.SSLSocket:
@@ -211,8 +246,17 @@ class Node:
 
 
 def contacts(objects: list[dict[str, Any]]) -> list[Contact]:
-    return [Contact(fields["host"], fields["port"], fields.get("proxy_host"), fields["proxy_port"], fields["node"],
-                    fields["issuer"]) for fields in objects]
+    return [
+        Contact(
+            fields["host"],
+            fields["port"],
+            fields.get("proxy_host"),
+            fields["proxy_port"],
+            fields["node"],
+            fields["issuer"],
+        )
+        for fields in objects
+    ]
 
 
 def dial(contact: Contact, context: ssl.SSLContext, timeout_seconds: float = TIMEOUT_SECONDS) -> ssl.SSLSocket:
@@ -255,8 +299,12 @@ class Server:
         with socket.socket() as probe:
             probe.bind(("127.0.0.1", 0))
             port: int = probe.getsockname()[1]
-        values = {"{socket}": f"{folder}/server.sock", "{port}": str(port), "{keyFile}": f"{folder}/key",
-                  "{keyConfig}": f"{folder}/key.yaml"}
+        values = {
+            "{socket}": f"{folder}/server.sock",
+            "{port}": str(port),
+            "{keyFile}": f"{folder}/key",
+            "{keyConfig}": f"{folder}/key.yaml",
+        }
         self.address = values["{socket}"] if any("{socket}" in word for word in command) else ("127.0.0.1", port)
         if not any("{socket}" in word or "{port}" in word for word in command):
             self.failure = "no command with {socket} or {port} was given, and no --port N"
@@ -276,7 +324,8 @@ class Server:
         signal.pthread_sigmask(signal.SIG_BLOCK, [signal.SIGTERM])
         try:
             self.process = subprocess.Popen(
-                command, env=environment, stdin=subprocess.DEVNULL, stdout=subprocess.PIPE, stderr=subprocess.STDOUT)
+                command, env=environment, stdin=subprocess.DEVNULL, stdout=subprocess.PIPE, stderr=subprocess.STDOUT
+            )
         except OSError as error:
             self.failure = f"{os.path.basename(command[0])} cannot be started: {error.strerror}"
             return
@@ -455,8 +504,10 @@ class Relay:
         while True:
             self.dialer.start_dials()
             # Ends are looked up first, so that an event never meets a later socket with the same descriptor.
-            events = [(self.ends.get(descriptor), mask) for descriptor, mask in
-                      self.poller.poll(0.005 if self.unconnected else 0.5)]
+            events = [
+                (self.ends.get(descriptor), mask)
+                for descriptor, mask in self.poller.poll(0.005 if self.unconnected else 0.5)
+            ]
             for end, mask in events:
                 if end is None:
                     self.adopt_spares()
@@ -529,7 +580,7 @@ class Relay:
     def send(self, end: End, data: bytes) -> None:
         was_blocked = bool(end.unsent)
         try:
-            end.unsent = data[end.socket.send(data):]
+            end.unsent = data[end.socket.send(data) :]
         except WOULD_BLOCK:
             end.unsent = data
         except OSError:
@@ -622,6 +673,8 @@ class Link:
             log.say(f"cannot report to the node at {contact.host}:{contact.port}: {error}")
             self.reported_log = b""
             self.logged_error = str(error)
+        if not self.node.was_reached and now - self.failing_since > min(UNREACHED_SECONDS, self.orphan_seconds):
+            return Unreached(f"{socket.gethostname()} cannot reach the node at {contact.host}:{contact.port}: {error}")
         if now - self.failing_since > self.orphan_seconds:
             return Refused(f"the node has not answered for {self.orphan_seconds:g} s")
         return None
@@ -675,7 +728,7 @@ class Site:
                 link.report(report, log, timeout_seconds)
         refusals = [link.refusal for link in self.links.values() if link.refusal]
         if len(refusals) == len(self.links):
-            raise refusals[0]
+            raise min(refusals, key=lambda refusal: isinstance(refusal, Unreached))
         answers = [link.answer for link in self.links.values() if link.answer]
         if answers:
             self.follow([contact for answer in answers for contact in answer.replicas])
@@ -772,6 +825,7 @@ class Job:
             ending = self.ending(server)
             if ending and not self.warnings:
                 self.log.say(f"the server has ended: {ending}")
+                self.log.recall_errors()
                 self.report("exited", exit=ending)
                 return 1
             has_begun_to_listen = state == "loading" and server.is_listening()
@@ -854,7 +908,7 @@ def main() -> int:
         return Job(Site(settings, replicas), setup, log).run(sys.argv[4:] or command, folder)
     except Refused as error:
         log.say(f"stopping: {error}")
-        return 1
+        return UNREACHED_EXIT_CODE if isinstance(error, Unreached) else 1
     finally:
         shutil.rmtree(folder, ignore_errors=True)
 

@@ -49,6 +49,6 @@ protocol ShellLauncher: Launcher {
 
 extension ShellLauncher {
     func log(ofJobNamed name: String) throws(LaunchError) -> String {
-        try shell.run("tail -c 16384 \(JobScript.logFolder)/\(shellQuoted(name)).log")
+        try shell.run("tail -c 65536 \(JobScript.logFolder)/\(shellQuoted(name)).log")
     }
 }

@@ -13,6 +13,7 @@ package enum JobsCommand {
             var schedulerError: String?
             var state: String?
             var stateReason: String?
+            var sharedJob: String?
             var wanted: Int
             var max: Int
             var pausedSeconds: Int
@@ -90,6 +91,14 @@ package enum JobsCommand {
             var text: String { "\(what): \(advice)" }
         }
 
+        struct AvoidedHost: Decodable {
+            var hosts: String
+            var reason: String?
+            var secondsLeft: Int
+
+            var text: String { "avoids \(hosts) for another \(duration(secondsLeft))" + (reason.map { ": \($0)" } ?? "") }
+        }
+
         struct Job: Decodable {
             var id: String?
             var name: String
@@ -107,6 +116,9 @@ package enum JobsCommand {
             var foundGpus: Int?
             var faultyGpus: [Int]?
             var gpuHours: Double?
+            var avoidedHosts: [AvoidedHost]?
+
+            var avoidances: [String] { (avoidedHosts ?? []).map { "job \(id ?? name) \($0.text)" } }
 
             func usableGPUs(declared: Int) -> Int { max(min(declared, gpus ?? declared, foundGpus ?? declared), 0) }
 
@@ -139,11 +151,11 @@ package enum JobsCommand {
         }
         var table = Table(["MODEL", "JOB", "STATE", "HOSTS", "REQUESTS", "TIME", "NODE-HOURS", "GPU-HOURS", "WHY"])
         for shared in sharedJobs {
-            write(shared.summary, shared.problems.map(\.text) + shared.lines)
+            write(shared.summary, shared.problems.map(\.text) + shared.jobs.flatMap(\.avoidances) + shared.lines)
             add(shared.jobs, of: "@\(shared.name)", to: &table)
         }
         for model in models {
-            write(model.summary, model.problems?.map(\.text) ?? [])
+            write(model.summary, (model.problems ?? []).map(\.text) + model.jobs.flatMap(\.avoidances))
             add(model.jobs, of: model.id, to: &table)
         }
         if !table.isEmpty { Output.write("\n" + table.text(.output)) }
@@ -168,12 +180,24 @@ package enum JobsCommand {
         }
     }
 
+    /// The jobs that the scheduler has for a node, such as `job 4711 of llama-8b`.
+    package static func current(at client: NodeClient) throws(CommandFailure) -> [String] {
+        let listing = try decode(Listing.self, try client.get("/mesh/jobs"))
+        let own = listing.models.filter { $0.sharedJob == nil }.map { ($0.id, $0.jobs) }
+        let shared = (listing.sharedJobs ?? []).map { ("@\($0.name)", $0.jobs) }
+        return (own + shared).flatMap { owner, jobs in
+            jobs.filter { !$0.isOver }.map { terminalSafe("job \($0.id ?? $0.name) of \(owner)") }
+        }
+    }
+
     package static func log(_ invocation: Invocation) throws(CommandFailure) {
         let job = invocation.positional(CommandSpecification.job) ?? ""
         let body = try NodeClient(invocation).get("/mesh/jobs/log?job=\(percentEncoded(job))")
         if invocation.flag(.json) { return Output.writeLine(body) }
-        let lines = (try decode([String: String].self, body)["log"] ?? "").split(whereSeparator: \.isNewline)
+        let answer = try decode([String: String].self, body)
+        let lines = (answer["log"] ?? "").split(whereSeparator: \.isNewline)
         Output.write(lines.isEmpty ? "the job has written nothing yet\n" : lines.map { terminalSafe($0) + "\n" }.joined())
+        if let file = answer["file"] { Output.note("the whole log is where the job has run, in \(terminalSafe(file))") }
     }
 
     package static func cancel(_ invocation: Invocation) throws(CommandFailure) {

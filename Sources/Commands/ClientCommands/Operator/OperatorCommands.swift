@@ -118,6 +118,17 @@ package enum PinCommand {
     }
 }
 
+/// `meshnode stop MODEL`: frees the GPUs of one of a node's models.
+package enum StopCommand {
+    package static func run(_ invocation: Invocation) throws(CommandFailure) {
+        let model = invocation.positional(CommandSpecification.model) ?? ""
+        let body = try NodeClient(invocation).post("/mesh/stop", ["model": model])
+        if invocation.flag(.json) { return Output.writeLine(body) }
+        Output.write(
+            "\(Quoting.cut(model, scalars: 200)) frees its GPUs after its last request; a new one starts it again\n")
+    }
+}
+
 /// `meshnode purge`: deletes a user's data from one node.
 package enum PurgeCommand {
     private struct PurgeRequest: Encodable { var user: String }

@@ -62,7 +62,7 @@ struct CommandGroup {
                 Row(
                     [.add, .remove, .jobs, .jobsLog, .jobsCancel, .jobsAttach, .globusSetup, .globusRegister, .globusCheck],
                     "offer models of services, jobs or Globus Compute"),
-                Row([.drain, .undrain, .pin, .probe], "take it out of service; keep or test a model"),
+                Row([.drain, .undrain, .pin, .stop, .probe], "take it out of service; keep, stop or test a model"),
                 Row([.block, .unblock, .blocks, .isolate, .issuers], "decide whom it trusts and whom it shuts out"),
                 Row([.backup, .restore, .purge, .auditList, .auditVerify], "look after its stored data and its audit log"),
             ]),
@@ -70,7 +70,7 @@ struct CommandGroup {
             title: "Run a federation",
             rows: [
                 Row(
-                    [.share, .hostname, .usersAdd, .usersLink, .usersList, .usersRemove],
+                    [.share, .shareStop, .hostname, .usersAdd, .usersLink, .usersList, .usersRemove],
                     "share one machine's models, and let people in"),
                 Row([.federationCreate, .federationJoin, .federationLeave], "start, join or leave a federation"),
                 Row([.federationInvite, .federationInvites, .federationSign], "admit sites"),

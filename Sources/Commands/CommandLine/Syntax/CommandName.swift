@@ -18,6 +18,7 @@ package enum CommandName: String, CaseIterable, Sendable {
     case batchImport = "batch import"
     case provenance, verify, peers, check, doctor
     case login, token, logout, connect
+    case shareStop = "share stop"
     case connectStatus = "connect status"
     case connectStop = "connect stop"
     case setup
@@ -35,7 +36,7 @@ package enum CommandName: String, CaseIterable, Sendable {
     case federationJoin = "federation join"
     case federationLeave = "federation leave"
     case federationSign = "federation sign"
-    case drain, undrain, block, unblock, blocks, issuers, isolate, pin, probe, jobs
+    case drain, undrain, block, unblock, blocks, issuers, isolate, pin, stop, probe, jobs
     case jobsLog = "jobs log"
     case jobsCancel = "jobs cancel"
     case jobsAttach = "jobs attach"

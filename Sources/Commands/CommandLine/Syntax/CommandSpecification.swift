@@ -123,6 +123,9 @@ extension CommandSpecification {
                 .server, .sharedAPI, .advertiseAPI, .sharedMesh, .advertiseMesh, .sharedSite, .localDirectory, .systemd,
             ]),
         CommandSpecification(
+            name: .shareStop, summary: "end the node of meshnode share, as Ctrl-C does",
+            discussion: "For a node that has lost its terminal. It names the jobs that go on."),
+        CommandSpecification(
             name: .hostname, summary: "give a shared node another host name or address",
             discussion:
                 "New login links use this name. Clients must trust a new root certificate for it. Earlier names keep working.",
@@ -386,6 +389,10 @@ extension CommandSpecification {
             name: .pin, summary: "keep one of a node's models running",
             discussion: "The model is started if necessary and never released. Persists across restarts. \(needsOperator)",
             positionals: [model], options: [.off] + clientOptions),
+        CommandSpecification(
+            name: .stop, summary: "free the GPUs of one of a node's models",
+            discussion: "Its jobs end after their last request. The next request starts it again. \(needsOperator)",
+            positionals: [model], options: clientOptions),
         CommandSpecification(
             name: .probe, summary: "check the answers of the servers of one of a node's models",
             discussion: "Asks a few fixed questions, and exits with 1 if a server fails or is not probed. \(needsOperator)",

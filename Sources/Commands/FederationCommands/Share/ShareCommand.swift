@@ -32,7 +32,7 @@ package enum ShareCommand {
             throw CommandFailure(
                 exitCode: 1,
                 message: "this machine's models are shared already, at \(configuration.apiURL). "
-                    + "To let someone in: \(SharingMachine.inviteCommand)")
+                    + "To let someone in: \(SharingMachine.inviteCommand). To end it: \(Invocation.program) share stop")
         }
         if machine.isLoginNode { configuration = try avoidStrangersPorts(configuration, folder, invocation) }
         try serve(configuration, folder.configurationFile) {

@@ -37,6 +37,15 @@ extension LocalModel {
         return true
     }
 
+    /// Ends the model's servers once they have no more requests. The next request starts it again.
+    ///
+    /// - Returns: why it cannot be stopped.
+    package func stop(reason: String) -> String? {
+        guard let lifecycle else { return "this node does not start its server: stop that where it runs" }
+        defer { lifecycle.carryOutPlan(for: self) }
+        return lifecycle.stop(self, reason: reason)
+    }
+
     /// Starts or stops the model as the site's policy requires; called after each poll.
     package func runMaintenance() {
         let lifecycle = lifecycle

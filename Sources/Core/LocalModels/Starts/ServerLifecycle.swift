@@ -21,6 +21,10 @@ package protocol ServerLifecycle: Sendable {
     func requestStart(of model: LocalModel, by requester: Requester) -> Planner.StartAnswer
     /// Keeps the model running regardless of demand, or ends that. `carryOutPlan` follows.
     func pin(_ isPinned: Bool)
+    /// Ends the model's servers until its next request. `carryOutPlan` follows.
+    ///
+    /// - Returns: why it cannot.
+    func stop(_ model: LocalModel, reason: String) -> String?
     /// Has its decisions acted on, and publishes the model's new state.
     func carryOutPlan(for model: LocalModel)
 

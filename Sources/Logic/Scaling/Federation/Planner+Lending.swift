@@ -77,7 +77,7 @@ extension Planner {
         if isReliedOn(position) { memory.usedAt = now }
         let delay = Thresholds.federationScaleUpDelay(startSeconds: assumedStartSeconds)
         let added = lending.shortage.additions(in: position.plan, delaySeconds: delay)
-        if !added.isEmpty, added[me] > 0 {
+        if !added.isEmpty, added[me] > 0, hasNewUsers(position, now: now) {
             addServers(added[me], position, now: now)
         } else if isPooled {
             promiseIfAsked(position, now: now)
@@ -88,6 +88,12 @@ extension Planner {
     /// When a flow last had a request, in the planner's time.
     func lastUse(of flow: FederationPlan.Flow, now: Double) -> Double {
         min(flow.demand.usedAt - situation.calendarOffsetSeconds, now)
+    }
+
+    /// Whether a request has come since a person last ended a job.
+    private func hasNewUsers(_ position: PlanPosition, now: Double) -> Bool {
+        demandForgottenAt == -.infinity
+            || position.plan.flows.contains { position.serves($0) && lastUse(of: $0, now: now) > demandForgottenAt }
     }
 
     /// Records whose demand the servers are there for, which decides who pays for them.

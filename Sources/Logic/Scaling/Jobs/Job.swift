@@ -97,6 +97,9 @@ package struct Job: Codable, Sendable, Equatable {
     package var isSurplus = false
     package var release: Release?
     package var hasFailed = false
+    /// For a start that has failed: where it ran, and the line of its log that tells why. That line is for the site's operators alone.
+    var failedHosts: String?
+    package var errorLine: String?
     /// Whether a server of any of its runs has attached. From then on its log may quote prompts.
     package var hasAttached = false
     /// Whether the model's settings have named another scheduler since, and that one has not listed the job.

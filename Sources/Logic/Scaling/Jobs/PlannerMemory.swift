@@ -10,6 +10,10 @@ extension Planner {
         var serial = 0
         /// The number of servers that requests call for.
         var demanded = 0
+        /// True once a server has answered since the last request that found none.
+        var isDemandMet: Bool?
+        /// The start of a queued job for which such a request was told to come back.
+        var announcedStartAt: Double?
         /// When the model was last used: by anyone, by this site's users, and by guests.
         var usedAt = 0.0
         var ownUseAt = 0.0
@@ -45,6 +49,7 @@ extension Planner {
             memory.ownUseAt += offset
             memory.guestUseAt += offset
             memory.exclusiveUseAt? += offset
+            memory.announcedStartAt? += offset
             memory.backoff.until += offset
             memory.backoff.failure?.at += offset
             memory.gpuHistory?.shiftTimes(by: offset)

@@ -48,21 +48,30 @@ package struct Backoff: Codable, Sendable, Equatable {
     }
 }
 
-/// The hosts on which starts have failed lately.
+/// The hosts that have had a fault lately.
 struct AvoidedHosts: Codable, Sendable, Equatable {
     struct Entry: Codable, Sendable, Equatable {
         /// A list as the scheduler has written it.
         let hosts: String
         var until: Double
+        /// Releases up to 0.4.0 store neither.
+        var reason: String?
+        /// Whether the fault may as well be the model's.
+        var isGuess: Bool?
     }
 
     var entries: [Entry] = []
 
-    mutating func add(_ hosts: String, now: Double) {
+    mutating func add(_ hosts: String, because reason: String, isGuess: Bool = false, now: Double) {
         guard !hosts.isEmpty else { return }
-        let entry = Entry(hosts: hosts, until: now + Thresholds.hostAvoidanceSeconds)
+        let entry = Entry(hosts: hosts, until: now + Thresholds.hostAvoidanceSeconds, reason: reason, isGuess: isGuess)
         entries = (entries.filter { $0.hosts != hosts } + [entry]).suffix(Thresholds.maxAvoidedHosts)
     }
 
     func current(now: Double) -> [String] { entries.filter { now < $0.until }.map(\.hosts) }
+
+    /// The entries that still keep a job off some hosts.
+    func entries(of job: Job, now: Double) -> [Entry] {
+        entries.filter { now < $0.until && job.constraints.avoidedHosts.contains($0.hosts) }
+    }
 }

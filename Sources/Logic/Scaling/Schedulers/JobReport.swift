@@ -32,7 +32,12 @@ package struct JobReport: Sendable, Equatable {
         case withJob
         /// The job ended by itself, or was killed for what it did.
         case exited(String)
+        /// The job has given up, because it never got a connection to its node.
+        case unreached
         case unknown
+
+        /// `UNREACHED_EXIT_CODE` in `attach.py`.
+        static let unreachedExitCode = 69
 
         package var text: String {
             switch self {
@@ -42,6 +47,7 @@ package struct JobReport: Sendable, Equatable {
             case .nodeFailure: "lost its node"
             case .withJob: "ended with its job"
             case .exited(let how): "ended (\(how))"
+            case .unreached: "could not reach its node"
             case .unknown: "ended"
             }
         }
@@ -71,6 +77,8 @@ package struct JobReport: Sendable, Equatable {
     /// Nil if the scheduler names none.
     package var gpus: Int?
     package var hosts = ""
+    /// Whether its scheduler can keep a job off some hosts.
+    var mayAvoidHosts = true
     /// Why it waits, in the scheduler's words.
     package var reason: String?
     /// For a server in a shared job: its GPUs, and its part of the job's hours.

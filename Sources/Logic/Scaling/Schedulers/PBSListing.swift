@@ -62,6 +62,7 @@ package enum PBSListing {
         report.run = run(attributes, now: now)
         report.nodes = hosts.isEmpty ? count("Resource_List.nodect") ?? 1 : hosts.count
         report.gpus = count("Resource_List.ngpus")
+        report.mayAvoidHosts = false
         report.hosts = printable(hosts.sorted().joined(separator: ",").utf8)
         if case .queued = report.state { report.reason = reason(attributes).map { printable($0.utf8, limit: 120) } }
         return report
@@ -120,6 +121,7 @@ package enum PBSListing {
         if exitStatus == walltimeExitStatus { return .walltime }
         if comment.contains("terminated by Scheduler@") { return .preempted }
         if comment.contains("terminated") { return .cancelled }
+        if exitStatus == "\(JobReport.Ending.unreachedExitCode)" { return .unreached }
         return exitStatus.map { .exited("exit status \(printable($0.utf8, limit: 10))") } ?? .unknown
     }
 

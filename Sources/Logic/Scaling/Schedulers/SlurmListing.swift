@@ -4,7 +4,7 @@ import Base
 package enum SlurmListing {
     /// Release 0.2.0 asks for the columns up to `reason`, and an endpoint may still run its function.
     private enum Column: Int, CaseIterable {
-        case id, name, state, start, end, used, nodes, hosts, reason, allocated, perJob, perNode
+        case id, name, state, start, end, used, nodes, hosts, reason, allocated, perJob, perNode, exitCode
 
         var field: String {
             switch self {
@@ -20,6 +20,7 @@ package enum SlurmListing {
             case .allocated: "tres-alloc"
             case .perJob: "tres-per-job"
             case .perNode: "tres-per-node"
+            case .exitCode: "exit_code"
             }
         }
     }
@@ -52,7 +53,8 @@ package enum SlurmListing {
         func seconds(until column: Column) -> Double? { UInt32(value(column)).map { max(Double($0) - now, 0) } }
         guard fields.count > Column.reason.rawValue, UInt64(value(.id)) != nil else { return nil }
 
-        let state = state(value(.state), reason: value(.reason), startsInSeconds: seconds(until: .start))
+        var state = state(value(.state), reason: value(.reason), startsInSeconds: seconds(until: .start))
+        if case .ended(.exited) = state, isUnreached(value(.exitCode)) { state = .ended(.unreached) }
         var report = JobReport(id: String(value(.id)), name: String(value(.name)), state: state)
         report.nodes = UInt16(value(.nodes).prefix { $0 != "-" }).map(Int.init) ?? 1
         // While a job ends, that column counts only the nodes that have yet to finish.
@@ -68,6 +70,12 @@ package enum SlurmListing {
             report.run = JobReport.Run(number: start, usedSeconds: used, secondsLeft: seconds(until: .end))
         }
         return report
+    }
+
+    /// Some versions print `CODE:SIGNAL`, and others the status of `wait`.
+    private static func isUnreached(_ exitCode: Substring) -> Bool {
+        let code = JobReport.Ending.unreachedExitCode
+        return ["\(code):0", "\(code)", "\(code << 8)"].contains(exitCode)
     }
 
     private static func state(_ name: Substring, reason: Substring, startsInSeconds: Double?) -> JobReport.State {

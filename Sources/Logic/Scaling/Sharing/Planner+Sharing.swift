@@ -186,7 +186,7 @@ extension Planner {
             } else if !demand.withFaults.contains(name) || hostsAvoidedAt[name] != nil {
                 continue
             }
-            memory.avoidedHosts.add(run.hosts, now: now)
+            memory.avoidedHosts.add(run.hosts, because: "it has a faulty GPU", now: now)
             hostsAvoidedAt[name] = now
         }
     }

@@ -159,6 +159,7 @@ extension Planner {
         }
         guard job.isPending else { return nil }
         guard job.isCurrent(under: settings) else { return "its settings have changed" }
+        if avoidsHostsForNoReason(job, now: now) { return "no host is avoided any more" }
         guard let wait = job.wait, wait.cause != .ordinary else { return nil }
         if wait.cause == .unrunnable, job.configuredWalltimeSeconds != settings.walltimeSeconds {
             return "its settings have changed"
@@ -167,16 +168,6 @@ extension Planner {
             return "its walltime does not fit before maintenance"
         }
         return nil
-    }
-
-    /// A host with a faulty GPU still serves most models, which is better than no job at all.
-    private func waitsInVainForOtherHosts(_ job: Job, now: Double) -> Bool {
-        guard situation.jobDemand != nil, !job.constraints.avoidedHosts.isEmpty, let wait = job.wait,
-            wait.cause == .ordinary,
-            !memory.jobs.contains(where: { $0.isLive && $0.run != nil })
-        else { return false }
-        return max(now, wait.startsAt ?? now) - wait.ordinarySince
-            >= Thresholds.overdueSeconds(startSeconds: assumedStartSeconds)
     }
 
     // MARK: Maintenance
@@ -230,7 +221,7 @@ extension Planner {
 
     private func missingJobs(now: Double) -> Int {
         var needed = fundedServers(now: now)
-        if !isRecentlyUsed(now: now) {
+        if !isRecentlyUsed(now: now) || awaitsCauseOfEnd(now: now) {
             // A server that nobody uses is replaced only for the minimum or a promise.
             let guaranteed = min(max(minimumServers(now: now), promisedServers(now: now)), needed)
             needed = max(needed - memory.jobs.count(where: \.isInterrupted), guaranteed)

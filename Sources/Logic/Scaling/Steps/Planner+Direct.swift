@@ -206,6 +206,7 @@ extension Planner {
             Job.Run(number: 1, startedAt: now, hosts: "", clock: RunClock(counter: 0, listedAt: now)))
         memory.jobs.removeSubrange(..<index)
         memory.demanded = 1
+        memory.isDemandMet = nil
         memory.usedAt = now
         direct.runsSince = nil
     }

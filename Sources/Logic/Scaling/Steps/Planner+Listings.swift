@@ -84,6 +84,7 @@ extension Planner {
         memory.jobs[index].visibleAt = min(before.visibleAt, listing.beganAt)
         memory.jobs[index].absence = nil
         memory.jobs[index].isAtFormerScheduler = false
+        if !report.mayAvoidHosts { memory.jobs[index].constraints.avoidedHosts = [] }
         if let run = report.run, run.number < before.charge?.run ?? 0 { return [] }
         if let assignment = report.assignment {
             memory.jobs[index].assignment = assignment
@@ -141,7 +142,8 @@ extension Planner {
         memory.jobs[index].detail = report.reason
 
         if cause == .launchFailed {
-            memory.avoidedHosts.add(job.run?.hosts ?? report.hosts, now: now)
+            memory.avoidedHosts.add(
+                job.run?.hosts ?? report.hosts, because: "the scheduler could not start a job there", now: now)
             return [fail(index, at: .start, "could not be started: \(report.reason ?? "it is held")", now: now)]
         }
         if cause == .unrunnable, !job.constraints.avoidedHosts.isEmpty {

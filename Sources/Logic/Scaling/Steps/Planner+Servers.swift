@@ -100,8 +100,11 @@ extension Planner {
         // Its failed starts were the fault of other GPUs.
         if settings.tenancy != nil, memory.backoff.failure?.stage == .start { memory.backoff.count = 0 }
         memory.backoff.failure = nil
-        if memory.jobs.count(where: \.isServing) <= 1, memory.demanded > 0 {
+        if memory.jobs.count(where: \.isServing) <= 1, memory.demanded > 0, memory.isDemandMet != true {
+            // The request that has started it is answered only now.
             memory.usedAt = now
+            memory.isDemandMet = true
+            memory.announcedStartAt = nil
             graceUntil = now + Thresholds.firstRequestGraceSeconds
         }
         return .report(.ready, memory.jobs[index], reason: "after \(Int(seconds)) s")
@@ -127,10 +130,13 @@ extension Planner {
         if ending == .cancelled {
             cancelledJobs.formIntersection(memory.jobs.map(\.name))
             cancelledJobs.insert(job.name)
+            noteCancellation(of: job, now: now)
         }
-        if !hasServed, isFailure || ending == .nodeFailure { memory.avoidedHosts.add(job.run?.hosts ?? hosts, now: now) }
+        let hosts = job.run?.hosts ?? hosts
+        if !hasServed, ending == .nodeFailure { memory.avoidedHosts.add(hosts, because: "it has failed", now: now) }
         if isFailure {
-            let cause = hasServed ? ending.text : "\(ending.text) before its server answered"
+            if !hasServed, ending != .cancelled { noteFailedStart(index, on: hosts, now: now) }
+            let cause = hasServed || ending == .unreached ? ending.text : "\(ending.text) before its server answered"
             return [fail(index, at: hasServed ? .service : .start, cause, now: now)]
         }
         memory.jobs[index].detail = ending.text
@@ -150,18 +156,20 @@ extension Planner {
             // Someone who cancels every job must not be answered with an endless series.
             case .cancelled: return memory.jobs.last(where: \.hasEnded).map { cancelledJobs.contains($0.name) } ?? false
             case .unknown: return job.run?.isEnding != true
+            // It cannot have reached a node that was down.
+            case .unreached: return job.run?.startedAt ?? job.submittedAt >= createdAt - 1
             case .walltime, .exited: return true
             }
         }
         switch ending {
         case .preempted, .withJob, .nodeFailure, .walltime, .cancelled: return false
-        case .exited, .unknown: return !run.isEnding && now < run.endsAt ?? .infinity
+        case .exited, .unreached, .unknown: return !run.isEnding && now < run.endsAt ?? .infinity
         }
     }
 
     private mutating func failRun(_ index: Int, _ cause: String, now: Double) -> Directive {
         guard let run = memory.jobs[index].run, run.readyAt == nil else { return fail(index, at: .service, cause, now: now) }
-        memory.avoidedHosts.add(run.hosts, now: now)
+        noteFailedStart(index, on: run.hosts, now: now)
         return fail(index, at: .start, cause, now: now)
     }
 

@@ -113,6 +113,10 @@ extension Planner {
 
     mutating func setDemand(_ servers: Int, _ reason: String) {
         demandChange = servers > memory.demanded ? .rose(reason) : .fell(reason)
+        if memory.demanded == 0 || servers == 0 {
+            memory.isDemandMet = nil
+            memory.announcedStartAt = nil
+        }
         memory.demanded = servers
     }
 
@@ -131,12 +135,21 @@ extension Planner {
             noteUse(load.arrivals, now: now)
             graceUntil = 0
             if memory.demanded == 0 { setDemand(1, "it is in use") }
+            memory.isDemandMet = true
         }
         let wanted = wantedServers(now: now).count
         meter.observe(load, servers: wanted, seconds: seconds)
         scaleUpIfQueueing(from: wanted, slots: load.slotsPerServer)
         if lending.position == nil { scaleDownIfSpare(from: wanted, slots: load.slotsPerServer) }
+        noteAnnouncedStart(now: now)
         scaleToZeroIfIdle(now: now)
+    }
+
+    /// A request that finds only a queued job is told the scheduler's estimate.
+    private mutating func noteAnnouncedStart(now: Double) {
+        guard now - usage.askedAt <= Thresholds.recentUseSeconds, memory.demanded > 0 else { return }
+        let startsAt = memory.jobs.filter(\.isPlanned).compactMap { $0.wait?.startsAt }.min()
+        if let startsAt { memory.announcedStartAt = max(startsAt, memory.announcedStartAt ?? 0) }
     }
 
     private mutating func scaleUpIfQueueing(from wanted: Int, slots: Int) {
@@ -164,12 +177,14 @@ extension Planner {
     }
 
     private mutating func scaleToZeroIfIdle(now: Double) {
-        let isServing = servingCount > 0
-        let idleSeconds = isServing ? settings.idleSeconds : interestSeconds
+        let isAwaited = servingCount == 0 && memory.isDemandMet != true
+        let idleSeconds = isAwaited ? interestSeconds : settings.idleSeconds
         guard memory.demanded > 0, now >= max(graceUntil, direct.stopRetryAt), now - memory.usedAt >= idleSeconds else {
             return
         }
         let isLoading = memory.jobs.contains { $0.isPending && $0.run != nil }
-        if isServing || !isLoading { setDemand(0, "no request for \(Int(idleSeconds)) s") }
+        let isAnnounced = now < (memory.announcedStartAt ?? -.infinity) + idleSeconds
+        if isAwaited, isLoading || isAnnounced && memory.jobs.contains(where: \.isPending) { return }
+        setDemand(0, "no request for \(Int(idleSeconds)) s")
     }
 }

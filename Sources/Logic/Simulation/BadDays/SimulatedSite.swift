@@ -180,13 +180,14 @@ struct SimulatedSite {
         scheduler.jobs[index].blockedUntil = until
     }
 
-    private mutating func crash(_ index: Int) {
+    private mutating func crash(_ index: Int, errorLine: String? = nil) {
         let job = scheduler.jobs[index]
         scheduler.end(index, .exited("1"), now: now)
         scheduler.jobs[index].process = .none
         guard job.isReporting, job.process != .attaching else { return }
         let time = time(at: job.node)
         let directives = nodes[job.node].planner?.onServerFault(job.name, cause: "ended (exit code 1)", now: time) ?? []
+        if let errorLine { nodes[job.node].planner?.onErrorLine(errorLine, of: job.name, now: time) }
         carryOut(directives, at: job.node)
     }
 
@@ -238,7 +239,8 @@ struct SimulatedSite {
         switch job.process {
         case .attaching: scheduler.jobs[index].process = .loading(script.random.within(DayScript.loadSeconds))
         case .loading(let left) where left > seconds: scheduler.jobs[index].process = .loading(left - seconds)
-        case .loading where job.host == SimulatedScheduler.brokenHost && scheduler.has(.brokenHost, now: now): crash(index)
+        case .loading where job.host == SimulatedScheduler.brokenHost && scheduler.has(.brokenHost, now: now):
+            crash(index, errorLine: "RuntimeError: CUDA error: uncorrectable ECC error encountered")
         case .loading:
             scheduler.jobs[index].process = .serving
             scheduler.jobs[index].hasServed = true
