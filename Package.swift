@@ -147,7 +147,9 @@ let package = Package(
         capability("Replication", builtWith: unoptimized),
         capability(
             "Schedulers", ["CJobFiles"],
-            exclude: ["attach", "gpus", "background", "gpu_checks", "strays", "share"].map { "Attachment/\($0).py" }
+            exclude: ["attach", "gpus", "background", "gpu_checks", "strays", "share", "workers"].map {
+                "Attachment/\($0).py"
+            }
                 + ["Launchers/jobs.py"]),
         capability("Usage", ["CCurl"], hasSettings: true),
         capability("UserPage", ["ClientSetup", "Console"], hasSettings: true, builtWith: unoptimized),

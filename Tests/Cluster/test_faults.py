@@ -50,6 +50,9 @@ def test_a_crash_shows_its_log_to_operators_only_and_the_pause_grows(slurm, tmp_
         assert "its last job ended (exit code 1)" in said and "CUDA" not in said
         [job] = sites.gpu.await_jobs("failed")
         assert "CUDA out of memory" in sites.gpu.command("jobs", "log", job["id"]).stdout
+        wait_for("status quotes the log", lambda: "CUDA out of memory" in sites.gpu.command("status", "--wide").stdout,
+                 SECONDS)
+        assert "CUDA" not in sites.entry.command("status", "--json").stdout
         assert f"meshnode jobs log {job['id']}" in sites.gpu.command("jobs").stdout
         assert sites.gpu.client.get(f"/mesh/jobs/log?job={job['id']}").status_code == 403
         wait_for("the node logs it", lambda: "CUDA out of memory" in sites.gpu.log, SECONDS)
@@ -70,7 +73,7 @@ FAULTS = {
                 "vllm-nowhere cannot be started: No such file or directory, after setup ended",
                 "/nowhere/activate: No such file"),
     "leaving": ({"setup": "echo no modules; exit 3"}, "setup ended with exit code 3", "no modules"),
-    "walled": ({"nodeAddress": "127.0.0.1:9", "orphanSeconds": 10}, "before its server answered",
+    "walled": ({"nodeAddress": "127.0.0.1:9", "orphanSeconds": 10}, "could not reach its node",
                "cannot report to the node at 127.0.0.1:9"),
 }
 

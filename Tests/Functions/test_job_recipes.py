@@ -28,3 +28,9 @@ def test_only_a_setting_that_is_set_changes_the_digest(tmp_path):
 def test_a_bad_setting_is_named(tmp_path, fields, words):
     with pytest.raises(Refusal, match=words):
         recipe(tmp_path, fields)
+
+
+def test_a_listing_tells_which_file_is_installed(tmp_path):
+    file = recipe(tmp_path, SHARED).file
+    path = tmp_path / "a100.json"
+    assert file == {"sha256": hashlib.sha256(path.read_bytes()).hexdigest(), "modified": path.stat().st_mtime}

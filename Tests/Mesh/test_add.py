@@ -8,13 +8,12 @@ import stat
 
 import pytest
 
-from testkit.certificates import Authority
 from testkit.processes import free_port
-from testkit.rigs.harness import run
-from testkit.rigs.nodes import write_configuration
+from testkit.rigs.node_file import NodeFile
 from testkit.stand_ins.model_hub import COMMIT, GB, TOKEN, model_files, serving_hub, write_model
 
 QWEN = "Qwen/Qwen3-8B"
+CACHE_REPORT = "--enable-prompt-tokens-details"
 SLURM = ["--scheduler", "slurm"]
 ENDPOINT = "33333333-3333-4333-8333-333333333333"
 #: The dimensions of Llama 3.3 70B.
@@ -36,37 +35,6 @@ def hub():
         yield hub
 
 
-class NodeFile:
-    def __init__(self, folder, hub, **settings):
-        identity = Authority("tests", folder / "ca").issue("other", "o1")
-        self.path = write_configuration(
-            folder, identity, "tests", listen={"api": "127.0.0.1:8101", "mesh": "10.0.0.1:8201"}, **settings)
-        self.environment = {"HF_ENDPOINT": hub.url, "HF_HOME": str(folder / "hf")}
-
-    def attempt(self, *arguments, **variables):
-        return run(*arguments, "--config", self.path, environment=self.environment | variables)
-
-    def run(self, *arguments, **variables):
-        result = self.attempt(*arguments, **variables)
-        assert result.returncode == 0, result.stderr
-        return result.stdout
-
-    def refusal(self, *arguments, **variables):
-        before = self.path.read_bytes()
-        result = self.attempt(*arguments, **variables)
-        assert result.returncode in (1, 2), result.stdout
-        assert self.path.read_bytes() == before
-        return result.stderr
-
-    def __getitem__(self, key):
-        def as_json(match):
-            return match[1] or (f'"{match[2]}"' if match[2] else "")
-        text = self.path.read_text("utf-8-sig")
-        for pattern in (r"(\w+)(?=:)|//.*|/\*.*?\*/", r"(),(?=\s*[]}])"):
-            text = re.sub(r'("(?:\\.|[^"\\])*")|' + pattern, as_json, text)
-        return json.loads(text)[key]
-
-
 @pytest.fixture
 def node(tmp_path, hub):
     return NodeFile(tmp_path, hub)
@@ -79,13 +47,16 @@ def test_a_name_becomes_an_ordinary_entry_once(node):
     assert {path: path.read_bytes() for path in node.path.parent.glob("*.json5*")} == files
 
     output = node.run(*command)
+    setup = node["models"][0]["backend"]["setup"]
+    assert "source /sw/vllm/bin/activate" in setup
     assert node["models"] == [{
         "id": "qwen3-8b", "repository": QWEN, "contextTokens": 40960,
         "backend": {
-            "kind": "job", "scheduler": "slurm", "setup": "source /sw/vllm/bin/activate",
-            "options": ["--account=ai4s", "--partition=gpu", "--nodes=1", "--gpus-per-node=1", "--cpus-per-task=4"],
+            "kind": "job", "scheduler": "slurm", "setup": setup,
+            "options": ["--account=ai4s", "--partition=gpu", "--nodes=1", "--gpus-per-node=1", "--cpus-per-task=4",
+                        "--mem=31G"],
             "command": ["vllm", "serve", QWEN, "--served-model-name", "qwen3-8b", "--uds", "{socket}",
-                        "--max-model-len", "40960"]}}]
+                        "--max-model-len", "40960", CACHE_REPORT]}}]
     for words in ("40 GB (assumed)", "an estimate", "--tool-call-parser", f"hf download {QWEN}", "doctor --submit"):
         assert words in output
 
@@ -95,12 +66,12 @@ def test_a_name_becomes_an_ordinary_entry_once(node):
     tools = ["--server-options", "--enable-auto-tool-choice --tool-call-parser=hermes"]
     assert '"qwen3-8b" is taken' in node.refusal(*command, *tools)
     assert "lacks" not in node.run(*command, *tools, "--replace")
-    assert [entry["backend"]["command"][-1] for entry in node["models"]] == ["--tool-call-parser=hermes"]
+    assert [entry["backend"]["command"][-2] for entry in node["models"]] == ["--tool-call-parser=hermes"]
 
 
 @pytest.mark.parametrize(("files", "options", "gpus", "context"), [
     (model_files(), ["--gpu-memory", "16GB"], 2, 40960),
-    (model_files(), ["--gpu-memory", "24"], 1, 33792),
+    (model_files(), ["--gpu-memory", "24", "--gpus", "1"], 1, 23552),
     (model_files(), ["--gpu-memory", "24", "--context", "40960"], 2, 40960),
     (model_files() | {"consolidated.safetensors": 16 * GB, "pytorch_model.bin": 16 * GB}, [], 1, 40960),
     (model_files(32 * GB, torch_dtype="float32", time_step_limit=[0, float("inf")]), [], 1, 40960),
@@ -110,14 +81,17 @@ def test_a_name_becomes_an_ordinary_entry_once(node):
     (model_files(num_attention_heads=0, head_dim=1e300, num_hidden_layers="\x1b[2J"), [], 1, 40960),
     (LARGE, ["--gpu-memory", "80"], 4, 131072),
     (LARGE, ["--gpu-memory", "80", "--gpus", "2"], 2, 27648),
-    (LARGE, ["--gpus", "1"], 1, 131072),
+    (LARGE, ["--gpus", "1"], 1, 93184),
+    (LARGE, ["--gpu-memory", "48"], 4, 73728),
+    (model_files(layer_types=["unheard_of"] * 36), ["--gpu-memory", "24", "--gpus", "1"], 1, 23552),
+    (model_files(hybrid_override_pattern="M-M*" * 9), ["--gpu-memory", "24"], 1, 40960),
 ])
 def test_gpus_and_context_come_from_the_files(node, tmp_path, files, options, gpus, context):
-    node.run("add", write_model(tmp_path / "model", files), "--scheduler", "pbs", "--force", *options)
+    node.run("add", write_model(tmp_path / "model", files), "--scheduler", "pbs", "--force", "--mem", "none", *options)
     [entry] = node["models"]
     assert entry["backend"]["options"] == ["-l", f"select=1:ncpus={4 * gpus}:ngpus={gpus}"]
     parallel = ["--tensor-parallel-size", str(gpus)] if gpus > 1 else []
-    assert entry["backend"]["command"][7:] == [*parallel, "--max-model-len", str(context)]
+    assert entry["backend"]["command"][7:] == [*parallel, "--max-model-len", str(context), CACHE_REPORT]
     assert entry["contextTokens"] == context
 
 
@@ -131,7 +105,7 @@ def test_an_embedding_model_has_the_context_that_it_was_trained_for(node, tmp_pa
     (["org/missing", *SLURM], "has no model org/missing"),
     (["gated/Large", *SLURM], "gated/Large is gated"),
     (["org/huge", *SLURM, "--gpu-memory", "80"], "too large"),
-    (["org/gguf", *SLURM], "GGUF"),
+    (["org/gguf:Q2_K", *SLURM], "q4.gguf"),
     (["org/adapter", *SLURM], "LoRA adapter"),
     (["org/pointers", *SLURM], "git lfs pull"),
     (["/no/such/folder", *SLURM], "cannot read /no/such/folder"),
@@ -162,14 +136,14 @@ def test_remote_code_runs_only_when_asked_and_only_as_it_is_now(node):
     assert "--trust-remote-code" in node.run("add", "org/custom", *SLURM)
     assert "trust-remote" not in node.path.read_text()
     node.run("add", "org/custom", *SLURM, "--trust-remote-code", "--revision", "v2", "--replace")
-    assert node["models"][0]["backend"]["command"][-3:] == ["--revision", COMMIT, "--trust-remote-code"]
+    assert node["models"][0]["backend"]["command"][-4:-1] == ["--revision", COMMIT, "--trust-remote-code"]
 
 
 def test_without_a_network_the_cache_or_the_user_gives_the_size(node, tmp_path):
     node.environment["HF_ENDPOINT"] = f"http://127.0.0.1:{free_port()}"
     assert "cannot reach" in node.refusal("add", QWEN, *SLURM)
     node.run("add", QWEN, *SLURM, "--gpus", 1, "--context", 4096, "--name", "given")
-    cached = tmp_path / "hf/hub/models--Qwen--Qwen3-8B"
+    cached = tmp_path / ".cache/huggingface/hub/models--Qwen--Qwen3-8B"
     write_model(cached / "snapshots" / COMMIT, model_files())
     (cached / "refs").mkdir()
     (cached / "refs/main").write_text(COMMIT)
@@ -183,7 +157,7 @@ def test_models_join_a_shared_job_and_leave_it(node):
     node.run("add", QWEN, *job, *SLURM, "--job-gpus", 4, "--job-options", "--gres=gpu:a100:4", "--walltime", "12h")
     node.run("add", "gated/Large", *job, "--start-for", "*", "--idle", "10m", HF_TOKEN=TOKEN)
     assert node["sharedJobs"] == [{"name": "a100", "gpus": 4, "scheduler": "slurm", "walltimeSeconds": 43200,
-                                   "options": ["--nodes=1", "--cpus-per-task=16", "--gres=gpu:a100:4"]}]
+                                   "options": ["--nodes=1", "--cpus-per-task=16", "--mem=192G", "--gres=gpu:a100:4"]}]
     assert [entry["backend"]["gpus"] for entry in node["models"]] == [0.5, 4]
     assert node["models"][1]["start"] == {"sites": ["*"], "idleSeconds": 600}
     assert "differs in options" in node.refusal("add", "org/custom", *job, *SLURM, "--queue", "other")

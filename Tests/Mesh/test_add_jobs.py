@@ -75,6 +75,16 @@ def test_a_job_on_another_host_answers_the_printed_request_without_a_restart(lab
     assert "your node is not running" in login.execute("sh", "-c", request).stderr
 
 
+def test_share_stop_ends_the_node_and_names_its_job(lab, model):
+    login = lab.workstation
+    request = re.search("ask it:\n(.*)\nor about", login.run("add", *model, "--scheduler", "slurm"), re.DOTALL)[1]
+    assert "choices" in login.execute("sh", "-c", request).stdout
+    assert "share stop" in login.attempt("share").stderr
+    output = login.run("share", "stop")
+    assert "has ended" in output and "job 1 of tiny goes on" in output
+    assert login.run("share", "stop") == "the node is not running\n"
+
+
 def test_a_model_with_a_batch_is_removed_only_by_force(lab, model):
     login = lab.workstation
     (lab.slurm / "gpu.full").touch()

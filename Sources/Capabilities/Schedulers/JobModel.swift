@@ -226,7 +226,9 @@ final class JobModel: Sendable {
                 state.endpointRecipe = recipe
                 state.applySettings()
             }
-            state.recipeFault = state.recipeExpectation.flatMap { listing.recipeFault(recipeName, $0) }
+            state.recipeFault = state.recipeExpectation.flatMap {
+                listing.recipeFault(recipeName, $0, state.backend?.recipeCopies)
+            }
             state.directives += state.planner.onListing(listing.reports, beganAt: beganAt, now: JobClock.now)
             // The planner remembers only the earliest need, which this listing has met.
             if beganAt < state.recipeNeededSince { state.planner.requireListing(since: state.recipeNeededSince) }

@@ -249,15 +249,6 @@ struct PlannerTests {
         #expect(cluster.planner.memory.jobs.map(\.constraints.walltimeSeconds) == [900...1800])
     }
 
-    @Test func aHostOnWhichAStartFailedIsAvoided() throws {
-        var cluster = VirtualCluster(min: 1)
-        cluster.run(40)
-        let name = try #require(cluster.live.first?.name)
-        _ = cluster.planner.onServerFault(name, cause: "ended (exit code 1)", now: cluster.now)
-        cluster.run(60)
-        #expect(cluster.planner.memory.jobs.map(\.constraints.avoidedHosts) == [[], ["gpu0"]])
-    }
-
     @Test func aPeriodThatIsShorterThanTheStartCountsUntilItEnds() {
         var servers = ServerCount()
         var period = ServerCount.Period()

@@ -21,6 +21,8 @@ struct VirtualCluster {
     var isSchedulerUp = true
     var areListingsEmpty = false
     var crashes = false
+    /// Set if every job gets the same host.
+    var onlyHost: String?
     var federation: FederationState?
     var maintenanceAt: Double?
     /// What the node takes for a server's slots, if nobody has told it.
@@ -91,14 +93,14 @@ struct VirtualCluster {
             } else {
                 report.run = JobReport.Run(
                     number: UInt64(entry.startsAt), usedSeconds: elapsed, secondsLeft: walltimeSeconds - elapsed)
-                report.hosts = "gpu\(entry.id)"
+                report.hosts = onlyHost ?? "gpu\(entry.id)"
             }
             return report
         }
         carryOut(planner.onListing(reports, beganAt: now, now: now))
     }
 
-    private mutating func carryOut(_ directives: [Planner.Directive]) {
+    mutating func carryOut(_ directives: [Planner.Directive]) {
         for directive in directives {
             switch directive {
             case .submit(let job):

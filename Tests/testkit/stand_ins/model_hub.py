@@ -50,8 +50,10 @@ class Handler(http.server.BaseHTTPRequestHandler):
         area, name, rest = re.fullmatch("(/api/models|/files|)/([^/]+/[^/]+)(.*)", self.path).groups()
         files = self.server.repositories.get(name)
         is_gated = name.startswith("gated/")
-        if files is None:
-            self.answer(401, {"error": "Invalid username or password."})
+        if self.headers["Authorization"] == "Bearer hf_expired":
+            self.answer(401, {"error": "Invalid credentials in Authorization header"})
+        elif files is None:
+            self.answer(404 if self.headers["Authorization"] else 401, {"error": "Invalid username or password."})
         elif area == "/files":
             self.server.tokens_at_other_origin.append(self.headers["Authorization"])
             self.answer(200, files[rest.rpartition("/")[2]])

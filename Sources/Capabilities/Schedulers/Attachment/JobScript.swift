@@ -83,8 +83,10 @@ enum JobScript {
     /// A job's log, as its user would type it on the cluster.
     static func logFile(of name: String) -> String { "~/.meshnode/jobs/\(name).log" }
 
-    /// The Python modules of a shared job. Each imports only those before it.
-    private static let sharingModules = """
+    /// The Python modules of a shared job, and of a server on several hosts. Each imports only those before it.
+    private static let modules = """
+        # module: workers
+        \(String(cString: job_workers_module))
         # module: gpus
         \(String(cString: job_gpus_module))
         # module: background
@@ -132,7 +134,7 @@ enum JobScript {
         \(gpuSettings)
         \(replicas)
         END_OF_SETTINGS
-        \(sharingModules)END_OF_SHARING
+        \(modules)END_OF_SHARING
         \(String(cString: job_attach_program))END_OF_PROGRAM
         }
         \(argumentHandling(command: command))

@@ -4,7 +4,7 @@ It reads four lines of JSON from descriptor 3: its settings, the server's comman
 node's replicas, to which it attaches too. All connections go out to the nodes: to each one for reports, and spare ones
 on which the node later sends HTTP requests. Their bytes are passed to the server unread. Without a token, it only tries
 whether it would work. A shared job has a command for each model, and is run by share.py, which it reads from
-descriptor 4 after the modules that it imports.
+descriptor 4 after the modules that it imports. So is workers.py, for a server on several hosts.
 
 Its arguments are the log's path, `finished` or `aborted` for the site's setup, and that one's exit code. Further
 arguments replace the configured server: a command, or `--port N` for a server that already runs on loopback.
@@ -74,6 +74,8 @@ ATTACHED = "the server answers, and is attached"
 PARTIAL_CHAIN = 0x80000
 #: The variables from which servers take their API key.
 KEY_VARIABLES = ("MESHNODE_SERVER_KEY", "VLLM_API_KEY", "LLAMA_API_KEY")
+#: The variables that make a container share the folder of its server's socket.
+BIND_VARIABLES = {"apptainer": "APPTAINER_BIND", "singularity": "SINGULARITY_BIND"}
 WOULD_BLOCK = (BlockingIOError, ssl.SSLWantReadError, ssl.SSLWantWriteError)
 
 
@@ -316,7 +318,10 @@ class Server:
             file.write(f'api-key: "{self.key}"\n')
         for placeholder, value in values.items():
             command = [word.replace(placeholder, value) for word in command]
-        self.start(command, {**os.environ, **dict.fromkeys(KEY_VARIABLES, self.key)}, log)
+        environment = {**os.environ, **dict.fromkeys(KEY_VARIABLES, self.key)}
+        if variable := BIND_VARIABLES.get(os.path.basename(program_of(command))):
+            environment[variable] = ",".join(filter(None, [os.environ.get(variable), folder]))
+        self.start(command, environment, log)
 
     def start(self, command: list[str], environment: dict[str, str], log: Log) -> None:
         # A scheduler sends SIGTERM to all processes of a job, some time before it kills them. The server inherits that
@@ -373,6 +378,14 @@ class Server:
             with contextlib.suppress(OSError):
                 os.kill(pid, signal.SIGKILL)
         self.process.kill()
+
+
+def program_of(command: list[str]) -> str:
+    """The first word, or the one behind `env` and its variables."""
+    words = command[1:] if command[0] == "env" else []
+    program = next((word for word in words if "=" not in word), command[0])
+    sets_path = any(word.startswith("PATH=") for word in words)
+    return command[0] if program.startswith("-") or sets_path else program
 
 
 def is_foreign(port: int) -> bool:
@@ -792,11 +805,11 @@ class Job:
             return self.setup.exit_code or 1
         return None
 
-    def run(self, command: list[str], folder: str) -> int:
+    def run(self, command: list[str], folder: str, kind: type[Server] = Server) -> int:
         status = self.introduce()
         if status is not None:
             return status
-        server = Server(command, folder, self.log)
+        server = kind(command, folder, self.log)
         try:
             limit = resource.getrlimit(resource.RLIMIT_NOFILE)[1]
             resource.setrlimit(resource.RLIMIT_NOFILE, (limit, limit))
@@ -858,8 +871,8 @@ def probe(settings: Settings, setup: Setup, commands: list[list[str]]) -> str:
     if setup.is_aborted:
         return f"probe failed: {setup.problem}"
     for command in commands:
-        if shutil.which(command[0]) is None:
-            return f"probe failed: {command[0]} is not found after setup"
+        if shutil.which(program_of(command)) is None:
+            return f"probe failed: {program_of(command)} is not found after setup"
     context = ssl.SSLContext(ssl.PROTOCOL_TLS_CLIENT)
     context.check_hostname, context.verify_mode = False, ssl.CERT_NONE
     context.set_alpn_protocols([PROTOCOL])
@@ -872,7 +885,7 @@ def probe(settings: Settings, setup: Setup, commands: list[list[str]]) -> str:
     return f"probe passed: reached {route}" if is_node else f"probe failed: no node's mesh port is at {route}"
 
 
-def load_sharing() -> types.ModuleType:
+def load_module(wanted: str) -> types.ModuleType:
     sys.modules["attach"] = sys.modules[__name__]
     with open(4, encoding="utf-8") as file:
         sections = f"\n{file.read()}".split("\n# module: ")[1:]
@@ -880,7 +893,7 @@ def load_sharing() -> types.ModuleType:
         name, _, source = section.partition("\n")
         sys.modules[name] = types.ModuleType(name)
         exec(compile(source, f"{name}.py", "exec"), vars(sys.modules[name]))
-    return sys.modules["share"]
+    return sys.modules[wanted]
 
 
 def main() -> int:
@@ -894,7 +907,7 @@ def main() -> int:
     if not settings.token:
         verdict = probe(settings, setup, list(command.values()) if isinstance(command, dict) else [command])
         if isinstance(command, dict) and verdict.startswith("probe passed"):
-            share = load_sharing()
+            share = load_module("share")
             verdict = share.probe_gpus(verdict, share.GPUSettings(**gpu_fields), log)
         log.say(verdict)
         return 0
@@ -902,10 +915,12 @@ def main() -> int:
     folder = tempfile.mkdtemp(prefix="meshnode-", dir="/tmp" if len(tempfile.gettempdir()) > 60 else None)
     try:
         if isinstance(command, dict):
-            share = load_sharing()
+            share = load_module("share")
             job = share.SharedJob(Site(settings, replicas), setup, log, command, share.GPUSettings(**gpu_fields))
             return int(job.serve(folder))
-        return Job(Site(settings, replicas), setup, log).run(sys.argv[4:] or command, folder)
+        command = sys.argv[4:] or command
+        kind = load_module("workers").SpreadServer if any("{rank}" in word for word in command) else Server
+        return Job(Site(settings, replicas), setup, log).run(command, folder, kind)
     except Refused as error:
         log.say(f"stopping: {error}")
         return UNREACHED_EXIT_CODE if isinstance(error, Unreached) else 1

@@ -107,7 +107,7 @@ package final class GlobusLauncher: Launcher {
             }
             return summary
         }
-        listing.recipeFault = { ListedRecipe(named: $0, in: result).fault(expecting: $1) }
+        listing.recipeFault = { ListedRecipe(named: $0, in: result).fault(expecting: $1, copies: $2) }
         return listing
     }
 

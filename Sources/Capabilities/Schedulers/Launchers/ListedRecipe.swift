@@ -1,6 +1,10 @@
 import Base
+import CLinux
+import Glibc
 import Globus
+import OperatingSystem
 import Scaling
+import Trust
 
 /// What an endpoint's listing says of one recipe. The functions of earlier releases say less, and what they leave out is no fault.
 struct ListedRecipe {
@@ -14,9 +18,20 @@ struct ListedRecipe {
         self.listing = listing
     }
 
-    func fault(expecting expectation: RecipeExpectation) -> String? {
-        let text = listing["faults"]?[label]?.text ?? mismatch(expectation).map { "\(label).json in MESHNODE_JOBS \($0)" }
+    func fault(expecting expectation: RecipeExpectation, copies folder: String?) -> String? {
+        let problem = mismatch(expectation) ?? folder.flatMap { lag(behind: "\($0)/\(label).json") }
+        let text = listing["faults"]?[label]?.text ?? problem.map { "\(label).json in MESHNODE_JOBS \($0)" }
         return text.map { printable($0.utf8, limit: Self.maxFaultBytes) }
+    }
+
+    /// A recipe that was changed at the endpoint after `add` wrote the node's copy is its owner's choice.
+    private func lag(behind path: String) -> String? {
+        var status = stat()
+        guard let file = listing["files"]?[label], let installedAt = file["modified"]?.number, stat(path, &status) == 0,
+            installedAt < Double(status.st_mtim.tv_sec) + Double(status.st_mtim.tv_nsec) / 1e9,
+            let copy = try? PublicFile.read(path), Digest.hex(Digest.sha256(copy)) != file["sha256"]?.text
+        else { return nil }
+        return "is older than the node's recipe \(path)"
     }
 
     private func mismatch(_ expectation: RecipeExpectation) -> String? {

@@ -12,7 +12,8 @@ The orders, each with {"version": 1}, and their results:
     {"action": "list", "followed": "ID ID"}
         {"output", "scheduler", "time", "recipes": {"MODEL": "<digest>"}, "walltimes": {"MODEL": <seconds>},
          "parts": {"NAME": {"base": "<digest>", "commands": {"MODEL": "<digest>"}}}, "faults": {"MODEL": "<text>"},
-         "served": {"MODEL": ["<name>"], "NAME": {"MODEL": ["<name>"]}}}
+         "served": {"MODEL": ["<name>"], "NAME": {"MODEL": ["<name>"]}},
+         "files": {"MODEL": {"sha256": "<digest>", "modified": <this machine's time>}}}
     {"action": "submit", "model", "name", "contact": {...}, "replicas": [...], "notAfter": <this machine's time>,
      "minWalltimeSeconds", "maxWalltimeSeconds", "avoid": "<hosts>"}                                       {"output"}
     {"action": "rehearse", "model"}                                                     {"output", "walltimeSeconds"}
@@ -49,8 +50,10 @@ ATTACHED = b"meshnode: the server answers, and is attached"
 NAME = r"meshnode-[A-Za-z0-9-]{1,100}"
 ID = r"[0-9][A-Za-z0-9._-]{0,200}"
 #: The attributes that a node reads. Others, such as a job's environment, stay here.
-PBS_ATTRIBUTES = (r" {4}(Job_Name|job_state|substate|stime|run_count|exec_host|comment|Hold_Types|Exit_status"
-                  r"|Execution_Time|resources_used\.walltime|(Resource_List|estimated)\.\w+) =")
+PBS_ATTRIBUTES = (
+    r" {4}(Job_Name|job_state|substate|stime|run_count|exec_host|comment|Hold_Types|Exit_status"
+    r"|Execution_Time|resources_used\.walltime|(Resource_List|estimated)\.\w+) ="
+)
 HOSTS = r"[A-Za-z0-9._,\[\]-]{1,2000}"
 #: A site that chooses the hosts itself, with one of these options, is not overruled.
 HOST_OPTIONS = ("--nodelist", "-w", "--nodefile", "-F", "--exclude", "-x")
@@ -91,8 +94,15 @@ def run(commands: str, text: str = "") -> str:
     environment["PATH"] = f"{environment.get('PATH', os.defpath)}:/opt/pbs/bin:/opt/slurm/bin"
     # Files rather than pipes: a grandchild that keeps a pipe open could not be waited for.
     with tempfile.TemporaryFile() as output, tempfile.TemporaryFile() as errors:
-        process = subprocess.Popen(["sh", "-c", commands], stdin=subprocess.PIPE, stdout=output, stderr=errors,
-                                   env=environment, cwd=pathlib.Path.home(), start_new_session=True)
+        process = subprocess.Popen(
+            ["sh", "-c", commands],
+            stdin=subprocess.PIPE,
+            stdout=output,
+            stderr=errors,
+            env=environment,
+            cwd=pathlib.Path.home(),
+            start_new_session=True,
+        )
         try:
             process.communicate(text.encode(), COMMAND_SECONDS)
         except subprocess.TimeoutExpired:
@@ -131,7 +141,9 @@ class Recipe:
 
     def __init__(self, path: pathlib.Path) -> None:
         try:
-            fields = json.loads(path.read_bytes())
+            text = path.read_bytes()
+            self.file = {"sha256": hashlib.sha256(text).hexdigest(), "modified": path.stat().st_mtime}
+            fields = json.loads(text)
         except OSError as error:
             raise Refusal(f"{path.name} in MESHNODE_JOBS cannot be read: {error.strerror}") from None
         except ValueError as error:
@@ -188,8 +200,10 @@ class Recipe:
     def parts(self) -> dict[str, object]:
         """With a digest of each command, the node can keep a shared job that has more of them than it needs."""
         commands = self.command if isinstance(self.command, dict) else {}
-        return {"base": digest([self.setup, self.options, *self.gpu_settings.items()]),
-                "commands": {model: digest(words) for model, words in commands.items()}}
+        return {
+            "base": digest([self.setup, self.options, *self.gpu_settings.items()]),
+            "commands": {model: digest(words) for model, words in commands.items()},
+        }
 
 
 class LoginNode:
@@ -232,11 +246,17 @@ class LoginNode:
                 faults[path.stem] = str(refusal)
         followed = [job for job in str(order.get("followed", "")).split() if re.fullmatch(ID, job)]
         head, jobs = self.jobs(" ".join(followed))
-        return {"output": "\n".join([*head, *jobs.values()]), "scheduler": self.scheduler, "time": time.time(),
-                "recipes": {model: recipe.digest() for model, recipe in recipes.items()},
-                "parts": {name: recipe.parts() for name, recipe in recipes.items() if recipe.is_shared},
-                "faults": faults, "served": {name: recipe.served() for name, recipe in recipes.items()},
-                "walltimes": {model: recipe.walltime_seconds for model, recipe in recipes.items()}}
+        return {
+            "output": "\n".join([*head, *jobs.values()]),
+            "scheduler": self.scheduler,
+            "time": time.time(),
+            "recipes": {model: recipe.digest() for model, recipe in recipes.items()},
+            "parts": {name: recipe.parts() for name, recipe in recipes.items() if recipe.is_shared},
+            "faults": faults,
+            "served": {name: recipe.served() for name, recipe in recipes.items()},
+            "files": {name: recipe.file for name, recipe in recipes.items()},
+            "walltimes": {model: recipe.walltime_seconds for model, recipe in recipes.items()},
+        }
 
     def arguments(self, name: str, options: list[str], seconds: int, order: dict[str, Any]) -> str:
         """An order can shorten the job and keep it off some hosts, and nothing else."""
@@ -247,8 +267,12 @@ class LoginNode:
             minimum = clock_text(min(shortest, seconds))
         walltime = clock_text(seconds)
         if self.scheduler == "pbs":
-            defaults = [word for default in PBS_DEFAULTS for word in default
-                        if not any(option.startswith(default[0]) for option in options)]
+            defaults = [
+                word
+                for default in PBS_DEFAULTS
+                for word in default
+                if not any(option.startswith(default[0]) for option in options)
+            ]
             limits = f"min_walltime={minimum},max_walltime={walltime}" if minimum else f"walltime={walltime}"
             return shlex.join([*defaults, *options, "-N", name, "-l", limits])
         words = ["--output=/dev/null", *options, "--parsable", f"--job-name={name}", f"--time={walltime}"]
@@ -306,9 +330,14 @@ class LoginNode:
         if not time.time() <= not_after:
             raise Refusal(f"its task reached the endpoint {time.time() - not_after:.0f} s too late")
         # In one pass, so that no value is searched for placeholders. JSON has no line end, which could end its place.
-        values = {"@NAME@": name, "'@SETUP@'": shlex.quote(recipe.setup or ":"), "@CONTACT@": json.dumps(contact),
-                  '["@COMMAND@"]': json.dumps(recipe.command), "@GPU_SETTINGS@": json.dumps(recipe.gpu_settings),
-                  "@REPLICAS@": json.dumps(order.get("replicas", []))}
+        values = {
+            "@NAME@": name,
+            "'@SETUP@'": shlex.quote(recipe.setup or ":"),
+            "@CONTACT@": json.dumps(contact),
+            '["@COMMAND@"]': json.dumps(recipe.command),
+            "@GPU_SETTINGS@": json.dumps(recipe.gpu_settings),
+            "@REPLICAS@": json.dumps(order.get("replicas", [])),
+        }
         script = re.sub("|".join(map(re.escape, values)), lambda found: values[found[0]], TEXTS["script"])
         seconds = recipe.walltime_seconds if contact.get("token") else min(recipe.walltime_seconds, PROBE_SECONDS)
         program = "sbatch" if self.scheduler == "slurm" else "qsub"

@@ -7,12 +7,31 @@ package enum JobOptions {
         summary: "where the model runs; local: on the node's own GPUs")
     package static let account = GlobusSetupOptions.account
     package static let queue = GlobusSetupOptions.queue
+    package static let partition = OptionSpecification(
+        name: "--partition", value: .text, placeholder: "NAME", summary: "the same as --queue")
+    package static let qos = OptionSpecification(
+        name: "--qos", value: .text, placeholder: "NAME", summary: "Slurm's quality of service")
+    package static let gpuType = OptionSpecification(
+        name: "--gpu-type", value: .text, placeholder: "NAME",
+        summary: "the GPUs' type as the scheduler names it, such as h100")
+    package static let memory = OptionSpecification(
+        name: "--mem", value: .text, placeholder: "SIZE",
+        summary: "the job's memory on each host, such as 64G, or none to ask for none (default: estimated)")
+    package static let maxNodes = 64
+    package static let nodes = OptionSpecification(
+        name: "--nodes", value: .integer(1...maxNodes), placeholder: "N",
+        summary: "the hosts that one server spans (default: 1)")
     package static let environment = OptionSpecification(
-        name: "--environment", value: .text, placeholder: "DIR", summary: "the Python environment with vLLM")
+        name: "--environment", value: .text, placeholder: "DIR", summary: "the Python or conda environment with the server")
+    package static let image = OptionSpecification(
+        name: "--image", value: .text, placeholder: "FILE", summary: "run the server in this Apptainer image")
     package static let setup = OptionSpecification(
         name: "--setup", value: .text, placeholder: "TEXT", summary: "shell commands to run first, such as module load cuda")
     package static let walltime = OptionSpecification(
-        name: "--walltime", value: .duration, placeholder: "TIME", summary: "the length of a job (default: 4h)")
+        name: "--walltime", value: .text, placeholder: "TIME",
+        summary: "the length of a job, such as 12h or 12:00:00 (default: 4h)")
+    package static let time = OptionSpecification(
+        name: "--time", value: .text, placeholder: "TIME", summary: "the same, also in all forms of sbatch")
     package static let jobOptions = OptionSpecification(
         name: "--job-options", value: .text, placeholder: "TEXT", summary: "further options of sbatch or qsub",
         takesOptions: true)
@@ -31,13 +50,13 @@ package enum JobOptions {
         summary: "the GPUs of a new shared job")
     package static let gpuMemory = OptionSpecification(
         name: "--gpu-memory", value: .text, placeholder: "GB",
-        summary: "the memory of one GPU, for the estimate (default: 40)")
+        summary: "the memory of one GPU, for the estimate (default: by its type, or 40)")
     package static let gpus = OptionSpecification(
         name: "--gpus", value: .number(0...Double(SharedJobSettings.maxGPUs)), placeholder: "N",
-        summary: "the model's GPUs (default: estimated)")
+        summary: "the model's GPUs, on all hosts together (default: estimated)")
     package static let context = OptionSpecification(
-        name: "--context", value: .integer(NodeConfiguration.contextTokensRange), placeholder: "TOKENS",
-        summary: "its context (default: the model's, as far as it fits)")
+        name: "--context", value: .text, placeholder: "TOKENS",
+        summary: "its context, or auto to leave it to the server (default: the model's, as far as it fits)")
     package static let revision = OptionSpecification(
         name: "--revision", value: .text, placeholder: "NAME", summary: "a branch, tag or commit on Hugging Face")
     package static let serverOptions = GlobusSetupOptions.serverOptions
@@ -54,12 +73,14 @@ package enum JobOptions {
 
     /// The options that describe a job, and not the server in it.
     package static let ofJob = [
-        scheduler, account, queue, environment, setup, walltime, jobOptions, nodeAddress, endpoint, jobGPUs,
+        scheduler, account, queue, partition, qos, gpuType, memory, nodes, environment, setup, walltime, time, jobOptions,
+        nodeAddress, endpoint, jobGPUs,
     ]
 
     package static let all =
         ofJob + [
-            sharedJob, recipeDirectory, gpuMemory, gpus, context, revision, serverOptions, trustRemoteCode, startFor, idle,
+            image, sharedJob, recipeDirectory, gpuMemory, gpus, context, revision, serverOptions, trustRemoteCode, startFor,
+            idle,
             force,
         ]
 }

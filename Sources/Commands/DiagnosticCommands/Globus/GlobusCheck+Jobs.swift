@@ -45,7 +45,7 @@ extension GlobusCheck {
         do throws(LaunchError) {
             answer = try launcher.dryRun(Submission(name: "", model: jobs.name, contact: "", recipe: JobRecipe()))
         } catch { throw CheckFailure(error.message, advice: error.advice ?? Self.recipeAdvice) }
-        if let fault = listing.recipeFault(jobs.name, jobs.expectation) {
+        if let fault = listing.recipeFault(jobs.name, jobs.expectation, jobs.backend.recipeCopies) {
             throw CheckFailure(fault, advice: Self.recipeAdvice)
         }
         return "it lists \(counted(listing.reports.count, "job")) of nodes"

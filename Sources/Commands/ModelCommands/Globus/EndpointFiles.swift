@@ -86,7 +86,7 @@ struct EndpointFiles {
     /// What the model's jobs run, for the folder `MESHNODE_JOBS`; nil if its requests are tasks.
     var recipe: (fileName: String, settings: [Setting])? {
         guard runsJobs, let model else { return nil }
-        let resources = JobEntry.Resources(
+        let resources = JobResources(
             scheduler: isSlurm ? .slurm : .pbs, account: model.account, queue: model.queue, environment: model.environment,
             walltimeSeconds: model.walltimeHours * 3600)
         let command = JobEntry.command(

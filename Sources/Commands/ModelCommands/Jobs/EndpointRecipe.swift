@@ -24,7 +24,7 @@ struct EndpointRecipe {
     init(of name: String, _ change: NodeFileChange) {
         let folder = change.invocation.text(JobOptions.recipeDirectory).map { JoinFolder($0).path }
         fileName = "\(EndpointTemplates.label(of: name)).json"
-        path = "\(folder ?? "\(change.folder.path)/globus")/\(fileName)"
+        path = "\(folder ?? "\(change.folder.path)/\(JobBackend.recipeFolder)")/\(fileName)"
         bytes = try? PublicFile.read(path)
     }
 

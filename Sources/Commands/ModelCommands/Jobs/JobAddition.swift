@@ -6,27 +6,18 @@ import NodeFolder
 import OperatingSystem
 import Scaling
 
-/// `meshnode add` of a model by its name or folder: vLLM serves it in a job.
+/// `meshnode add` of a model by its name or folder: vLLM or llama.cpp serves it in a job.
 struct JobAddition {
     private let invocation: Invocation
     private let weights: Weights
     private let id: String
-    private let serverOptions: [String]
     private let audience: Audience
     private let place: JobPlace
     private let model: SizedModel
+    private let server: ServerCommand
 
     /// The first request waits for the queue, the download and the load.
     private static let firstRequestSeconds = 3600
-    /// Options of vLLM that would contradict the entry, or put a secret into it, and what to do instead.
-    private static let reservedOptions: [(names: [String], advice: String)] = [
-        (["--tensor-parallel-size", "-tp"], "give --gpus"),
-        (["--max-model-len"], "give --context"),
-        (["--served-model-name"], "give --name"),
-        (["--revision", "--trust-remote-code"], "give it as an option of add"),
-        (["--host", "--port", "--uds", "--api-key"], "leave it out, since each server gets a private socket and key"),
-        (["--hf-token"], "run hf auth login, which keeps the token out of the file"),
-    ]
 
     static func add(_ weights: Weights, to change: inout NodeFileChange) throws(CommandFailure) -> AddCommand.Addition {
         let job = try JobAddition(weights, change)
@@ -56,24 +47,21 @@ struct JobAddition {
                 message: "add: \(Quoting.excerpt(id)) is no name for a model: give one like qwen3-8b with --name")
         }
         try change.refuseHiding(id)
-        serverOptions = try invocation.words(JobOptions.serverOptions)
-        for (names, advice) in Self.reservedOptions {
-            for name in names where JobEntry.has(name, in: serverOptions) {
-                throw CommandFailure(exitCode: 2, message: "add: --server-options has \(name): \(advice)")
-            }
-        }
+        _ = try ServerCommand.options(invocation)
         audience = try Audience(change, default: .federation)
         if audience.scope != .federation { try invocation.refuse([JobOptions.startFor], "needs --offer federation") }
         place = try JobPlace(change)
         model = try SizedModel(weights, in: place, invocation)
+        server = try ServerCommand(weights, id: id, model, in: place, invocation)
     }
 
     // MARK: The entry
 
     private func write(to change: inout NodeFileChange, recipe: EndpointRecipe?) throws(CommandFailure) {
         let gpus = place.gpus ?? Int(model.size.gpus.rounded(.up))
-        let resources = place.resources?.settings(gpus: gpus)
-        let scheduler = place.resources.map { [Setting("scheduler", .text($0.scheduler.rawValue))] } ?? []
+        let resources = resources(gpus: gpus, in: change)?.settings(gpus: gpus)
+        let scheduler = place.request.map { [Setting("scheduler", .text($0.resources.scheduler.rawValue))] } ?? []
+        let command = server.words
         let attachment = invocation.text(JobOptions.nodeAddress).map { [Setting("nodeAddress", .text($0))] } ?? []
         let commandSetting = [Setting("command", .texts(command))]
         let kind = [Setting("kind", "job")]
@@ -91,6 +79,17 @@ struct JobAddition {
         let tenancy = kind + [Setting("sharedJob", .text(name)), Setting("gpus", .number(model.size.gpus))]
         try change.add(entry(backend: recipe == nil ? tenancy + commandSetting : tenancy))
         try recipe?.add(command, of: id, job: resources, isNew: place.index == nil, in: &change)
+    }
+
+    private func resources(gpus: Int, in change: NodeFileChange) -> JobResources? {
+        var resources = place.request?.resources(gpus: gpus, weightBytes: place.sharedJob == nil ? model.weightBytes : nil)
+        // A command that repeats the options of a shared job from release 0.4.0, which asked for no memory, still joins it.
+        if let index = place.index, !invocation.has(JobOptions.memory), !invocation.flag(AddOptions.replace),
+            change["sharedJobs"]?.children[index]["options"]?.json.contains("mem=") == false
+        {
+            resources?.megabytes = nil
+        }
+        return resources
     }
 
     /// A job that has all these settings stays, with whatever else it has.
@@ -112,8 +111,8 @@ struct JobAddition {
 
     private func entry(backend: [Setting]) -> ModelEntry {
         var entry = ModelEntry(name: .id(id), backend: backend, comment: model.estimateNote)
-        if case .hub(let repository, _) = weights { entry.more.append(Setting("repository", .text(repository))) }
-        if let revision { entry.more.append(Setting("revision", .text(revision))) }
+        if case .hub(let repository, _, _) = weights { entry.more.append(Setting("repository", .text(repository))) }
+        if let revision = server.revision { entry.more.append(Setting("revision", .text(revision))) }
         if let tokens = model.size.contextTokens { entry.more.append(Setting("contextTokens", .integer(tokens))) }
         if let capabilities { entry.more.append(Setting("capabilities", .texts(capabilities.map(\.rawValue)))) }
         var start = invocation.list(JobOptions.startFor).map { [Setting("sites", .texts($0.uniqued))] } ?? []
@@ -135,48 +134,12 @@ struct JobAddition {
 
     private var passesToken: Bool { model.files?.needsToken == true && place.sharedJob == nil && place.endpoint == nil }
 
-    /// Trust is for the code as it is now, and not for whatever its owner uploads later.
-    private var revision: String? {
-        (invocation.flag(JobOptions.trustRemoteCode) ? model.files?.commit : nil) ?? invocation.text(JobOptions.revision)
-    }
-
-    private var command: [String] {
-        var options = model.size.contextTokens.map { ["--max-model-len", "\($0)"] } ?? []
-        if place.sharedJob != nil { options += ["--gpu-memory-utilization", "{gpuShare}"] }
-        if let revision { options += ["--revision", revision] }
-        if invocation.flag(JobOptions.trustRemoteCode) { options.append("--trust-remote-code") }
-        return JobEntry.command(
-            weights: weights.argument, model: id, gpus: Int(model.size.gpus), options: options + serverOptions)
-    }
-
     // MARK: What the user should know
 
     private var notes: [String] {
         let estimate = model.estimateNote.map { "\($0), which --gpu-memory and --gpus change" }
-        let others = [environmentNote, toolsNote, codeNote, tokenNote, weightsNote, audience.summary, startNote]
-        return ([estimate] + model.notes + others).compactMap(\.self)
-    }
-
-    private var environmentNote: String? {
-        guard let resources = place.resources, !place.isElsewhere else { return nil }
-        guard let folder = resources.environment else {
-            return resources.setup != nil || isOnPath("vllm")
-                ? nil : "warning: vllm is not in PATH here; --environment names its place"
-        }
-        guard folder.hasPrefix("/"), !FileText.exists("\(folder)/bin/vllm") else { return nil }
-        return "warning: this machine has no \(Quoting.json("\(folder)/bin/vllm")), which its jobs need"
-    }
-
-    private var toolsNote: String? {
-        guard model.facts == nil || model.facts?.capability == .chat else { return nil }
-        return JobEntry.missingToolOptions(in: serverOptions).map {
-            "for tools and coding agents, --server-options lacks \($0); the model's card names its parser"
-        }
-    }
-
-    private var codeNote: String? {
-        guard model.facts?.hasCode == true, !invocation.flag(JobOptions.trustRemoteCode) else { return nil }
-        return "it comes with Python code, which is not run; if vLLM needs that, read it, and give --trust-remote-code"
+        let others = [tokenNote, weightsNote, audience.summary, startNote].compactMap(\.self)
+        return [estimate].compactMap(\.self) + (place.request?.notes ?? []) + model.notes + server.notes + others
     }
 
     private var tokenNote: String? {
@@ -186,15 +149,18 @@ struct JobAddition {
     }
 
     private var weightsNote: String? {
-        guard case .hub(let repository, _) = weights else {
+        guard case .hub(let repository, _, _) = weights else {
             return place.isLocal ? nil : "compute nodes must have \(weights.argument) too"
         }
-        let cache = place.isElsewhere ? "the Hugging Face cache of the jobs' user" : HubCache.folder
+        guard model.gguf == nil else {
+            return "llama.cpp downloads it at its first start; without internet there, download the file, and add its path"
+        }
+        let cache = server.cacheText
         guard !place.isLocal else { return "its first start downloads the weights to \(cache)" }
-        if place.resources?.setup?.contains("HF_HUB_OFFLINE") == true { return "the weights must be in \(cache)" }
+        if place.request?.resources.setup?.contains("HF_HUB_OFFLINE") == true { return "the weights must be in \(cache)" }
         return
             "if compute nodes have no internet, the weights must be in \(cache): give --setup 'export HF_HUB_OFFLINE=1', and run\n"
-            + "    hf download \(repository)\(revision.map { " --revision \(shellWord($0))" } ?? "")"
+            + "    hf download \(repository)\(server.revision.map { " --revision \(shellWord($0))" } ?? "")"
     }
 
     private var startNote: String? {

@@ -1,4 +1,5 @@
 import BackendsSettings
+import Base
 import CommandLine
 import Configuration
 import NodeFolder
@@ -19,7 +20,9 @@ struct JobPlace {
     /// Whether jobs may have folders that this machine lacks.
     let isElsewhere: Bool
     /// Nil if the model only joins a shared job.
-    let resources: JobEntry.Resources?
+    let request: JobRequest?
+    /// The Python or conda environment that this command names.
+    let environment: String?
 
     private static let localName = "local"
 
@@ -32,20 +35,52 @@ struct JobPlace {
         endpoint = invocation.text(JobOptions.endpoint)?.lowercased() ?? existing?["endpoint"]?.text
         isLocal = (scheduler?.rawValue ?? existing?["scheduler"]?.text) == Self.localName
         isElsewhere = endpoint != nil || existing?["prefix"] != nil
-        gpus =
-            invocation.integer(JobOptions.jobGPUs) ?? existing?["gpus"]?.number.map(Int.init)
-            ?? (isLocal ? Self.ownGPUs : nil)
+        environment = Self.environment(isElsewhere: isElsewhere, invocation)
 
         let given = JobOptions.ofJob.filter(invocation.has)
         let repeatsScheduler = given == [JobOptions.scheduler] && scheduler?.rawValue == existing?["scheduler"]?.text
         if existing != nil, given.isEmpty || repeatsScheduler {
-            resources = nil
+            request = nil
         } else if let scheduler {
-            resources = try Self.resources(at: scheduler, isElsewhere: isElsewhere, invocation)
+            request = try JobRequest(scheduler, environment: environment, canAsk: !isElsewhere, invocation)
         } else {
             throw Self.missingScheduler(sharedJob: sharedJob, exists: existing != nil)
         }
+        let ofSharedJob = invocation.integer(JobOptions.jobGPUs) ?? (sharedJob == nil ? nil : request?.fixedGPUs)
+        gpus = ofSharedJob ?? existing?["gpus"]?.number.map(Int.init) ?? (isLocal ? Self.ownGPUs : nil)
         try check(change)
+        try checkSpread(invocation)
+    }
+
+    var nodes: Int { request?.resources.nodes ?? 1 }
+
+    /// The model's GPUs on all its hosts, unless they are left to the estimate.
+    func gpusOfModel(_ invocation: Invocation) -> Double? {
+        invocation.number(JobOptions.gpus) ?? (sharedJob == nil ? request?.fixedGPUs.map(Double.init) : nil)
+    }
+
+    private func checkSpread(_ invocation: Invocation) throws(CommandFailure) {
+        let option = sharedJob == nil ? JobOptions.gpus : JobOptions.jobGPUs
+        let named = sharedJob == nil ? invocation.number(option).map(Int.init) : invocation.integer(option)
+        if let named, let fixed = request?.fixedGPUs, named != fixed {
+            try invocation.refuse(
+                [option], "\(named) contradicts the \(counted(fixed, "GPU")) of --job-options: leave one out")
+        }
+        if sharedJob != nil {
+            try invocation.refuse(nodes > 1 ? [JobOptions.nodes] : [], "is not for a shared job, which has one host")
+        }
+        guard sharedJob == nil, let gpus = gpusOfModel(invocation).map(Int.init) else { return }
+        guard gpus.isMultiple(of: nodes) else {
+            throw CommandFailure(
+                exitCode: 2,
+                message: "add: \(nodes) hosts cannot divide \(counted(gpus, "GPU")): --gpus counts those of all hosts")
+        }
+        guard let most = request?.gpusOfHost, gpus / nodes > most, !invocation.flag(JobOptions.force) else { return }
+        throw CommandFailure(
+            exitCode: 1,
+            message:
+                "add: the queue's hosts have at most \(counted(most, "GPU")): for \(gpus), give --nodes \((gpus + most - 1) / most)"
+        )
     }
 
     /// Two local jobs would have the same GPUs.
@@ -73,19 +108,12 @@ struct JobPlace {
         return CommandFailure(exitCode: 2, message: "add: the shared job \(sharedJob) \(problem), with \(choices)")
     }
 
-    private static func resources(at scheduler: JobBackend.Scheduler, isElsewhere: Bool, _ invocation: Invocation)
-        throws(CommandFailure) -> JobEntry.Resources
-    {
-        let environment = invocation.text(JobOptions.environment).map { given in
+    private static func environment(isElsewhere: Bool, _ invocation: Invocation) -> String? {
+        invocation.text(JobOptions.environment).map { given in
             let folder = (given.hasSuffix("/bin/activate") ? String(given.dropLast("/bin/activate".count)) : given)
                 .withoutTrailingSlashes
             return isElsewhere || folder.hasPrefix("~/") ? folder : ConfigurationFile.absolute(folder)
         }
-        return JobEntry.Resources(
-            scheduler: scheduler, account: invocation.text(JobOptions.account), queue: invocation.text(JobOptions.queue),
-            environment: environment, setup: invocation.text(JobOptions.setup),
-            options: try invocation.words(JobOptions.jobOptions),
-            walltimeSeconds: invocation.seconds(JobOptions.walltime))
     }
 
     private func check(_ change: NodeFileChange) throws(CommandFailure) {
@@ -93,12 +121,15 @@ struct JobPlace {
         if isLocal {
             let unused = [
                 JobOptions.account, JobOptions.queue, JobOptions.walltime, JobOptions.jobOptions, JobOptions.endpoint,
+                JobOptions.partition, JobOptions.qos, JobOptions.gpuType, JobOptions.memory, JobOptions.nodes,
+                JobOptions.time,
             ]
             try invocation.refuse(unused, "needs --scheduler slurm or pbs")
         }
         if sharedJob == nil {
             try invocation.refuse([JobOptions.jobGPUs], "needs --shared-job; a model's own job has --gpus")
         }
+        if environment != nil { try invocation.refuse([JobOptions.image], "contradicts --environment: leave one out") }
         if endpoint == nil { try invocation.refuse([JobOptions.recipeDirectory], "needs --endpoint") }
         if change.configuration.globusCompute == nil {
             try invocation.refuse([JobOptions.endpoint], "needs the site's client: run meshnode globus setup --config first")

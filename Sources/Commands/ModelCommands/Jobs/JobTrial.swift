@@ -39,7 +39,7 @@ struct JobTrial {
             throw CommandFailure(
                 exitCode: 1,
                 message: "the scheduler would reject a job with \(options): \(error.message)\n"
-                    + "correct --account, --queue, --gpus, --walltime or --job-options, or give --force; \(path) is unchanged"
+                    + "correct --account, --queue, --gpus, --gpu-type, --gpu-memory, --mem, --walltime or --job-options, or give --force; \(path) is unchanged"
             )
         }
         return nil

@@ -87,6 +87,9 @@ struct ModelHub {
         case ("GatedRepo", _):
             return .refused("\(repository) is gated: ask for access at \(base)/\(repository), then \(login)")
         case ("RevisionNotFound", _): return .refused("\(repository) has no revision \(Quoting.excerpt(revision ?? "main"))")
+        case (nil, 401) where Self.token != nil:
+            return .refused(
+                "\(base) refuses your token, which may have expired: run hf auth login, or renew \(Self.tokenVariable)")
         // Without a token, the hub does not tell a private repository from none.
         case (_, 401), (_, 404):
             return .refused(
@@ -116,6 +119,15 @@ enum HubCache {
     }
 
     static var folder: String { Environment.value("HF_HUB_CACHE") ?? "\(home)/hub" }
+
+    /// The variables that lead a job to the same cache and token. A job has the node's variables, and not this command's.
+    static var variables: [String] {
+        let movesHome = ["HF_HOME", "XDG_CACHE_HOME"].contains { Environment.value($0) != nil }
+        guard movesHome || Environment.value("HF_HUB_CACHE") != nil else { return [] }
+        return (movesHome ? ["HF_HOME=\(ConfigurationFile.absolute(home))"] : []) + [
+            "HF_HUB_CACHE=\(ConfigurationFile.absolute(folder))"
+        ]
+    }
 
     static func isCommit(_ text: String) -> Bool {
         commitDigits.contains(text.utf8.count) && text.allSatisfy { $0.isASCII && $0.isHexDigit }

@@ -4,8 +4,9 @@ import OperatingSystem
 
 /// What an inference server loads.
 enum Weights {
-    case hub(repository: String, revision: String?)
-    /// An absolute path.
+    /// - Parameter quantization: which of a repository's GGUF files, as in `OWNER/NAME:Q8_0`.
+    case hub(repository: String, revision: String?, quantization: String?)
+    /// An absolute path, which may also be that of a GGUF file.
     case folder(String)
 
     private static let hubPages = ["https://huggingface.co/", "https://hf.co/", "huggingface.co/", "hf.co/"]
@@ -13,13 +14,15 @@ enum Weights {
     /// Nil if the argument is a service's address, or nothing of the kind.
     init?(_ source: String, _ invocation: Invocation) throws(CommandFailure) {
         let page = Self.hubPages.first(where: source.hasPrefix)
-        let name = String(source.trimmingPrefix(page ?? "")).withoutTrailingSlashes
+        let parts = String(source.trimmingPrefix(page ?? "")).withoutTrailingSlashes.split(separator: ":", maxSplits: 1)
+        let name = String(parts.first ?? "")
+        let quantization = parts.dropFirst().first.map(String.init)
         if ["/", "./", "../"].contains(where: source.hasPrefix) || FileText.exists(source) {
             try invocation.refuse(
                 [JobOptions.revision], "is for a model on Hugging Face, and \(Quoting.excerpt(source)) is a folder")
             self = .folder(try Self.path(source))
-        } else if Self.isRepository(name) {
-            self = .hub(repository: name, revision: invocation.text(JobOptions.revision))
+        } else if Self.isRepository(name), quantization.map({ Self.isRepository("a/\($0)") }) ?? true {
+            self = .hub(repository: name, revision: invocation.text(JobOptions.revision), quantization: quantization)
         } else if page != nil || !source.contains("://") && JobOptions.all.contains(where: invocation.has) {
             throw CommandFailure(
                 exitCode: 2,
@@ -43,7 +46,7 @@ enum Weights {
     }
 
     /// `OWNER/NAME`. An owner has no dot, unlike a host.
-    private static func isRepository(_ text: String) -> Bool {
+    static func isRepository(_ text: String) -> Bool {
         func isAlphanumeric(_ byte: UInt8) -> Bool { Names.isLetter(byte) || Names.isDigit(byte) }
         let parts = text.split(separator: "/", omittingEmptySubsequences: false)
         return parts.count == 2 && !parts[0].contains(".")
@@ -56,7 +59,7 @@ enum Weights {
     /// As `vllm serve` takes it.
     var argument: String {
         switch self {
-        case .hub(let repository, _): repository
+        case .hub(let repository, _, _): repository
         case .folder(let path): path
         }
     }
@@ -65,7 +68,8 @@ enum Weights {
     var defaultName: String {
         let parts = argument.split(separator: "/")
         let cached = parts.last { $0.hasPrefix(HubCache.folderPrefix) }?.split(separator: "--").last
-        let words = (cached ?? parts.last ?? "").lowercased().split {
+        let name = (cached ?? parts.last ?? "").lowercased().replacing(/(-[0-9]{5}-of-[0-9]{5})?[-.]gguf$/, with: "")
+        let words = name.split {
             !$0.isASCII || !($0.isLetter || $0.isNumber || "._".contains($0))
         }
         return words.joined(separator: "-")

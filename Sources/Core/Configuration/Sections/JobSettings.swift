@@ -21,6 +21,8 @@ package struct JobBackend: Equatable, Sendable {
     package var recipe = JobRecipe()
     /// The Globus Compute endpoint through which the scheduler is reached. It then has the three settings above itself.
     package var endpoint: JobEndpoint?
+    /// The folder in which `add` leaves that endpoint's recipes by default. It is no setting.
+    package var recipeCopies: String?
     /// A job that cannot reach its node for this long ends itself.
     package var orphanSeconds = 600.0
     /// Where compute nodes reach the mesh port, if not at its advertised address.
@@ -54,6 +56,9 @@ extension JobBackend: ConfigurationSection {
 
     /// The `style` of the backend `globusCompute` that stands for jobs.
     package static let globusStyle = "job"
+
+    /// The folder beside the configuration with the node's copies of its endpoints' recipes.
+    package static let recipeFolder = "globus"
 
     /// Reads the backend `globusCompute` with that style.
     package static func decode(atEndpoint fields: ConfigurationFields) -> Self {
@@ -90,6 +95,7 @@ extension JobBackend: ConfigurationSection {
         table.json("userRuntime", &found.userRuntime)
         endpoint = found
         guard let fields = table.reading else { return }
+        recipeCopies = "\(fields.cursor.decoding.directory)/\(Self.recipeFolder)"
         for key in Self.recipeKeys where fields.holds(key) {
             fields[key].fail(
                 "belongs in the recipe at the endpoint, in ~/.meshnode/models; meshnode add --endpoint writes one")

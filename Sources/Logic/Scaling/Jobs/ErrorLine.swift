@@ -4,7 +4,7 @@ import Base
 package enum ErrorLine {
     private static let maxBytes = 300
     private static let errorWords = [
-        "Error:", "Exception:", "error:", "error loading", "FATAL:", "command not found", "cannot be started",
+        "Error:", "Exception:", "error:", "error loading", "FATAL:", "ERROR  :", "command not found", "cannot be started",
         "No such file or directory", "cannot reach the node",
     ]
     /// Lines that only pass another error on, and lines of source in a traceback.

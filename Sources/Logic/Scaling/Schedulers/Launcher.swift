@@ -93,7 +93,8 @@ package struct JobListing: Sendable {
     package var reports: [JobReport]
     package var recipe: @Sendable (_ model: String) -> RecipeSummary? = { _ in nil }
     /// Why the recipe of a model or a shared job cannot serve its models.
-    package var recipeFault: @Sendable (_ name: String, RecipeExpectation) -> String? = { _, _ in nil }
+    /// Its last parameter is the folder with the node's own copies of recipes.
+    package var recipeFault: @Sendable (_ name: String, RecipeExpectation, _ copies: String?) -> String? = { _, _, _ in nil }
 
     package init(_ reports: [JobReport]) { self.reports = reports }
 }

@@ -48,8 +48,8 @@ struct JobCount: Sendable {
             return
         }
         spareJobs.note(needed: enough, of: demand.count, now: now)
-        // A job that has not started costs nothing to give up.
-        let isUnstarted = !hasServers && round.allocations.isEmpty
+        // A job that has not started costs nothing to give up, and one that ends needs no successor.
+        let isUnstarted = !hasServers && !round.allocations.contains { $0.job.isLive && !$0.run.isEnding }
         guard let count = isUnstarted ? enough : spareJobs.countToKeep(now: now) else { return }
         demand.count = count
         demand.reason = count > 0 ? "the models in use fit into fewer jobs" : "no model is loaded"
@@ -97,6 +97,7 @@ struct JobCount: Sendable {
         let loaded = round.claims.filter { $0.servers.contains(where: \.isLive) }
         let isNeededNow = loaded.contains { !$0.pinned.isEmpty }
         demand.usedAt = isNeededNow ? round.now : loaded.map(\.usage.usedAt).reduce(0, max)
+        demand.askedAt = isNeededNow ? round.now : loaded.map(\.usage.askedAt).max() ?? -.infinity
         demand.loadSeconds = loaded.map(\.loadSeconds).max() ?? 0
         demand.held = [:]
         // A released job that is silent or suspended will never say that its servers are gone.

@@ -61,6 +61,7 @@ struct PlacementRound {
         var forecaster = Forecaster(allocations, jobs: jobs, jobStatus: status, backlogSeconds: backlogSeconds, now: now)
         for index in claims.indices {
             grants[index].outlook.besideLoad = besideLoad
+            grants[index].cancelledJobs = jobs.cancelledJobs
             forecaster.complete(&grants[index].outlook, for: claims[index])
         }
     }

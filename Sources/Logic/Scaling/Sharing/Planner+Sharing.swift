@@ -28,6 +28,8 @@ package struct GPUGrant: Sendable {
     /// Why servers must make room, by name.
     var evictions: [String: String] = [:]
     var outlook = GPUOutlook()
+    /// The shared jobs that someone has cancelled at the scheduler.
+    var cancelledJobs: Set<String> = []
 }
 
 /// What a model can expect of its shared job.
@@ -56,6 +58,8 @@ package struct JobDemand: Sendable {
     var reason = "no model is loaded"
     /// When one of the models was last needed.
     var usedAt = 0.0
+    /// When one of them last had no server for a request or a pin.
+    var askedAt = -Double.infinity
     /// How long the slowest loaded model takes to load in a successor.
     var loadSeconds = 0.0
     /// The shares that servers hold in each job that has any, by its name.
@@ -145,6 +149,7 @@ extension Planner {
             setDemand(min(memory.demanded, remaining), reason)
             if remaining == 0 { usage.noteEviction(now: now) }
         }
+        noteCancellations(ofSharedJobs: grant.cancelledJobs, now: now)
         followEstimate(now: now)
         return directives
     }

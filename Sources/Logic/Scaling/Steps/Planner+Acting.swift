@@ -221,10 +221,11 @@ extension Planner {
 
     private func missingJobs(now: Double) -> Int {
         var needed = fundedServers(now: now)
-        if !isRecentlyUsed(now: now) || awaitsCauseOfEnd(now: now) {
-            // A server that nobody uses is replaced only for the minimum or a promise.
+        // A server that nobody uses is replaced only for the minimum or a promise.
+        let unused = memory.jobs.count { $0.isInterrupted && !isRecentlyUsed(now: now) || awaitsCause(ofEnd: $0, now: now) }
+        if unused > 0 {
             let guaranteed = min(max(minimumServers(now: now), promisedServers(now: now)), needed)
-            needed = max(needed - memory.jobs.count(where: \.isInterrupted), guaranteed)
+            needed = max(needed - unused, guaranteed)
         }
         var missing = needed - situation.otherServers - memory.jobs.count(where: \.isPlanned)
         // After a failure, one job shows whether the next works.

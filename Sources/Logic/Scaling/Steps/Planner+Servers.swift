@@ -132,6 +132,7 @@ extension Planner {
             cancelledJobs.insert(job.name)
             noteCancellation(of: job, now: now)
         }
+        if ending == .withJob { endingSince[job.name] = endingSince[job.name] ?? now }
         let hosts = job.run?.hosts ?? hosts
         if !hasServed, ending == .nodeFailure { memory.avoidedHosts.add(hosts, because: "it has failed", now: now) }
         if isFailure {

@@ -39,14 +39,26 @@ extension Planner {
         demandForgottenAt = now
     }
 
+    /// The servers in a shared job may have gone before that job's cancellation shows.
+    mutating func noteCancellations(ofSharedJobs names: Set<String>, now: Double) {
+        for server in memory.jobs where endingSince[server.name] != nil && names.contains(server.assignment?.job ?? "") {
+            noteCancellation(of: server, now: now)
+            endingSince[server.name] = nil
+        }
+    }
+
     mutating func noteEndings(now: Double) {
-        let ending = memory.jobs.filter { $0.isLive && $0.isEnding }
+        let ending = memory.jobs.filter { job in
+            job.isLive ? job.isEnding : job.sharedJob != nil && awaitsCause(ofEnd: job, now: now)
+        }
         endingSince = Dictionary(ending.map { ($0.name, endingSince[$0.name] ?? now) }, uniquingKeysWith: min)
-        if awaitsCauseOfEnd(now: now) { requireListing(since: listing.beganAt + Thresholds.freshListingSeconds) }
+        guard ending.contains(where: { awaitsCause(ofEnd: $0, now: now) }) else { return }
+        requireListing(since: listing.beganAt + Thresholds.freshListingSeconds)
     }
 
     /// A cancellation looks like a preemption until the job has gone. Unless a request comes, its successor waits a moment for that.
-    func awaitsCauseOfEnd(now: Double) -> Bool {
-        endingSince.values.contains { now - $0 < Thresholds.causeOfEndSeconds && usage.askedAt < $0 }
+    func awaitsCause(ofEnd job: Job, now: Double) -> Bool {
+        guard let since = endingSince[job.name] else { return false }
+        return now - since < Thresholds.causeOfEndSeconds && situation.jobDemand?.askedAt ?? usage.askedAt < since
     }
 }

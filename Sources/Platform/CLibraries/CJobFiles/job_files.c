@@ -20,6 +20,10 @@ const char *const job_strays_module = (const char *)(const unsigned char[]) {
     #embed "../../../Capabilities/Schedulers/Attachment/strays.py" suffix(, 0)
 };
 
+const char *const job_workers_module = (const char *)(const unsigned char[]) {
+    #embed "../../../Capabilities/Schedulers/Attachment/workers.py" suffix(, 0)
+};
+
 const char *const job_share_program = (const char *)(const unsigned char[]) {
     #embed "../../../Capabilities/Schedulers/Attachment/share.py" suffix(, 0)
 };

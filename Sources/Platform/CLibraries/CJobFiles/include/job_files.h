@@ -5,5 +5,6 @@ extern const char *_Nonnull const job_gpus_module;
 extern const char *_Nonnull const job_background_module;
 extern const char *_Nonnull const job_gpu_checks_module;
 extern const char *_Nonnull const job_strays_module;
+extern const char *_Nonnull const job_workers_module;
 extern const char *_Nonnull const job_share_program;
 extern const char *_Nonnull const job_globus_function;
