@@ -1,4 +1,4 @@
-"""A server on several hosts of PBS. `pbsdsh` is a stand-in, which like the real one passes on no variables or output."""
+"""A server on several hosts of PBS. `pbsdsh` is a stand-in, which passes on no variables and no output."""
 
 import importlib.util
 import os

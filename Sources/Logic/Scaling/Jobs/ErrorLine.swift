@@ -1,8 +1,7 @@
-import Base
-
 /// Finds the line of a job's log that tells why its start has failed.
 package enum ErrorLine {
-    private static let maxBytes = 300
+    private static let maxScalars = 300
+    private static let maxSearchedCharacters = 1000
     private static let errorWords = [
         "Error:", "Exception:", "error:", "error loading", "FATAL:", "ERROR  :", "command not found", "cannot be started",
         "No such file or directory", "cannot reach the node",
@@ -25,7 +24,9 @@ package enum ErrorLine {
         let lines = log.split(whereSeparator: \.isNewline).filter { !$0.allSatisfy(\.isWhitespace) }
         let error = lines.last { $0.containsAny(of: errorWords) && !$0.containsAny(of: echoWords) }
         guard let line = error ?? lines.last(where: { !$0.hasPrefix(ownPrefix) }) ?? lines.last else { return nil }
-        return printable(withoutTokens(message(of: line)).utf8, limit: maxBytes)
+        let scalars = withoutTokens(message(of: line.prefix(maxSearchedCharacters))).unicodeScalars
+        let visible = scalars.filter { ![.control, .format].contains($0.properties.generalCategory) }
+        return String(String.UnicodeScalarView(visible.prefix(maxScalars)))
     }
 
     static func blamesHost(_ line: String) -> Bool { line[...].containsAny(of: hostWords) }
