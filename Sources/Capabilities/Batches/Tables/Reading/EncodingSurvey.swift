@@ -8,6 +8,10 @@ struct EncodingSurvey {
     private var validSequences = 0
     private var invalidSequences = 0
     private var firstInvalidLine: Int?
+    private var lastInvalidLine = 0
+    /// The valid sequences before the current line, and those in lines that have no invalid one.
+    private var validBeforeLine = 0
+    private var validInCleanLines = 0
     /// Bytes outside ASCII, and those of them that follow another.
     private var highBytes = 0
     private var adjacentHighBytes = 0
@@ -25,6 +29,7 @@ struct EncodingSurvey {
     /// A Western text may have an odd spelling among this many bytes outside ASCII.
     private static let highBytesPerOddSpelling = 25
     private static let maxHalfWordBytes = 10
+    private static let eastAsianNote = "Chinese, Japanese and Korean are read only in UTF-8 or UTF-16."
 
     mutating func consume(_ bytes: [UInt8]) {
         for (index, byte) in bytes.enumerated() {
@@ -34,10 +39,16 @@ struct EncodingSurvey {
             followsOddCapital = false
             if byte >= 0x80 { countHigh(byte) }
             if byte >= 0x80 || missingBytes > 0 { checkUTF8(byte) }
-            if byte == 10 { line += 1 }
+            if byte == 10 { endLine() }
             beforePrevious = previous
             previous = byte
         }
+    }
+
+    private mutating func endLine() {
+        if lastInvalidLine < line { validInCleanLines += validSequences - validBeforeLine }
+        validBeforeLine = validSequences
+        line += 1
     }
 
     private static func word(at index: Int, in bytes: [UInt8]) -> [UInt8] {
@@ -114,17 +125,34 @@ struct EncodingSurvey {
         missingBytes = 0
         invalidSequences += 1
         firstInvalidLine = firstInvalidLine ?? line
+        lastInvalidLine = line
     }
 
-    /// - Parameter mustBeUTF8: whether the user has said so.
-    mutating func finish(mustBeUTF8: Bool = false) throws(TableError) -> TextEncoding {
+    /// In Western languages, letters outside ASCII mostly stand alone.
+    private var isOtherScript: Bool { highBytes >= Self.minHighBytesOfScript && 2 * adjacentHighBytes > highBytes }
+
+    /// East Asian encodings often look like UTF-8 by chance, but seldom for a whole line.
+    private var hasPartsInUTF8: Bool {
+        let mayBeChance = isOtherScript && invalidSequences >= validSequences
+        return 2 * validInCleanLines > validSequences && !mayBeChance
+    }
+
+    /// - Parameters:
+    ///   - mustBeUTF8: whether the user has said so.
+    ///   - fallback: what the user has named for a file that is not UTF-8.
+    mutating func finish(mustBeUTF8: Bool = false, otherwise fallback: TextEncoding? = nil) throws(TableError)
+        -> TextEncoding
+    {
         if missingBytes > 0 { countInvalid() }
+        endLine()
         guard let firstInvalidLine else { return .utf8 }
+        if let fallback { return fallback }
         if validSequences * Self.invalidPerValidSequence > invalidSequences {
-            throw TableError(
-                "invalid_encoding",
-                "line \(firstInvalidLine) is not UTF-8, but other parts of the file are: save it as CSV in UTF-8, "
-                    + "or name its encoding")
+            let rest =
+                hasPartsInUTF8
+                ? ", but other parts of the file are: save it as CSV in UTF-8, or name its encoding"
+                : ": save the file as CSV in UTF-8. \(Self.eastAsianNote)"
+            throw TableError("invalid_encoding", "line \(firstInvalidLine) is not UTF-8\(rest)")
         }
         if mustBeUTF8 {
             throw TableError("invalid_encoding", "line \(firstInvalidLine) is not UTF-8: choose another encoding")
@@ -139,8 +167,6 @@ struct EncodingSurvey {
             var decoder = TextDecoder(encoding)
             return String(decoding: decoder.decode(bytes), as: UTF8.self)
         }
-        // In Western languages, letters outside ASCII mostly stand alone.
-        let isOtherScript = highBytes >= Self.minHighBytesOfScript && 2 * adjacentHighBytes > highBytes
         let isOddlySpelt = oddSpellings * Self.highBytesPerOddSpelling > highBytes
         let isForeign = isOtherScript || isOddlySpelt || hasForeignLetter || hasForeignAlphabet
         var seen: Set<[UInt8]> = []
@@ -159,7 +185,7 @@ struct EncodingSurvey {
         return ReadingQuestion(
             field: "encoding",
             text: "The file is not in UTF-8 (see line \(firstInvalidLine)). In which encoding are its words right? "
-                + "If in none, save it as CSV in UTF-8.",
+                + "If in none, save it as CSV in UTF-8." + (isOtherScript ? " \(Self.eastAsianNote)" : ""),
             choices: encodings.map { .init(value: $0.rawValue, text: text(example, in: $0)) }, isRequired: isForeign)
     }
 }

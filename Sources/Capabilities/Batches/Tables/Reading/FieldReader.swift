@@ -48,13 +48,16 @@ struct FieldReader {
 
     mutating func finish(into records: inout [TableRecord]) throws(TableError) {
         try endLine(&records)
-        if let fields = try tagged?.finish() { try add(fields, to: &records) }
+        for fields in try tagged?.finish() ?? [] { try add(fields, to: &records) }
     }
 
     private mutating func endLine(_ records: inout [TableRecord]) throws(TableError) {
         let text = line[...].withoutByteOrderMark
-        let fields = try tagged == nil ? members(of: text) : tagged?.take(text, number: number)
-        if let fields { try add(fields, to: &records) }
+        if let completed = try tagged?.take(text, number: number) {
+            for fields in completed { try add(fields, to: &records) }
+        } else if let fields = try members(of: text) {
+            try add(fields, to: &records)
+        }
         line = []
         number += 1
     }

@@ -9,7 +9,11 @@ struct HeaderSigns {
     /// The indices of the records that may be the header, the likeliest first. There are two if the file does not settle it.
     var headerIndices: [Int] {
         guard let full = firstFullIndex else { return [] }
-        guard full > 0, !followsEmptyRow(full) else { return [full] }
+        guard full > 0 else { return [full] }
+        // Of two joined exports, the second may be the wider one.
+        if let first = (0..<full).first(where: mayBeHeader), sharesHeadings(first, with: full) { return [first] }
+        let narrow = narrowHeader(above: full)
+        guard !followsEmptyRow(full) else { return [narrow, full].compactMap(\.self) }
         let above = full - 1
         if let survey = (0..<full).first(where: { surveyHeaderCount(below: $0) > 0 }) { return [survey] }
         if hasRowNames(below: above), !looksLikeHeader(full) {
@@ -17,6 +21,7 @@ struct HeaderSigns {
             if isSettled { return [above] }
             if mayBeHeader(above) { return [above, full] }
         }
+        if let narrow { return [narrow, full] }
         let blockStart = (1..<full).last(where: followsEmptyRow) ?? 0
         guard let rival = (blockStart..<full).first(where: mayBeHeader) else {
             return looksLikeData(full) ? [full, above] : [full]
@@ -40,17 +45,35 @@ struct HeaderSigns {
 
     func followsEmptyRow(_ index: Int) -> Bool { records[index].number > records[index - 1].number + 1 }
 
-    private func mayBeHeader(_ index: Int) -> Bool {
+    private func mayBeHeader(_ index: Int) -> Bool { hasSeveralNames(index) && !records[index].isProse }
+
+    private func hasSeveralNames(_ index: Int) -> Bool {
         let record = records[index]
-        return record.filledCells > 1 && !record.isProse && !record.cells[0].hasPrefix("#")
-            && !record.cells[0].hasSuffix(":")
+        return record.filledCells > 1 && !record.cells[0].hasPrefix("#") && !record.cells[0].hasSuffix(":")
+    }
+
+    private func sharesHeadings(_ index: Int, with other: Int) -> Bool {
+        let headings = Set(records[other].cells.map(RepeatedHeadings.key))
+        let shared = records[index].cells.count { !$0.isBlank && headings.contains(RepeatedHeadings.key($0)) }
+        return shared > 1 && 2 * shared > records[index].filledCells
+    }
+
+    /// The header, if the first full record is only a row of data with a cell too many, as from a comma without quotes.
+    private func narrowHeader(above full: Int) -> Int? {
+        guard !looksLikeHeader(full) else { return nil }
+        let isSpaced = records[full].cells.dropFirst().allSatisfy { $0.hasPrefix(" ") }
+        return (0..<full).first { index in
+            let isNearlyAsWide = records[index].extent + 1 >= records[full].extent
+            let hasNumber = records[index].cells.contains(where: Self.isNumber)
+            return isNearlyAsWide && !hasNumber && hasSeveralNames(index) && (isSpaced || !records[index].isProse)
+        }
     }
 
     private func compared(with index: Int) -> ArraySlice<TableRecord> {
         records[(index + 1)...].prefix(Self.comparedRecords)
     }
 
-    private static func isNumber(_ cell: String) -> Bool {
+    static func isNumber(_ cell: String) -> Bool {
         cell.utf8.allSatisfy { $0.isDecimalDigit || "+-.,:/% ".utf8.contains($0) }
             && cell.utf8.contains(where: \.isDecimalDigit)
     }

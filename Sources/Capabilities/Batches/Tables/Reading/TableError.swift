@@ -8,6 +8,17 @@ struct TableError: Error, Equatable {
         self.message = message
     }
 
+    static func tooManyCells(in record: TableRecord, width: Int, _ layout: TableLayout) -> TableError {
+        TableError(
+            "too_many_cells",
+            "row \(record.number) has \(record.extent) cells, but the header has \(width): put quotes around a text that has a "
+                + "\(layout.format.rawValue), give each column a heading, or name the header's row")
+    }
+
+    static func tooManyRows(limit: Int) -> TableError {
+        TableError("too_many_requests", "a table may have at most \(limit) rows here: split it")
+    }
+
     /// - Parameter place: such as `line 3`.
     static func mixed(_ format: TableFormat, with other: String, at place: String) -> TableError {
         TableError(

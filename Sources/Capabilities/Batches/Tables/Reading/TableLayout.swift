@@ -7,6 +7,7 @@ struct TableLayout: Equatable {
         var headerRow: Int?
         var dataRow: Int?
         var quotes: QuoteStyle?
+        var repeatedHeadings: RepeatedHeadingsRule?
         var quoteSurvey = QuoteSurvey()
         var fileName = ""
         /// What the prompt may mean as names of columns.
@@ -28,6 +29,8 @@ struct TableLayout: Equatable {
     var dataRow = 1
     /// The rows between the header and the data, which the result keeps.
     var subheaders: [TableRecord] = []
+    /// The rows above the header.
+    var titles: [TableRecord] = []
     /// Whether the file's header lacks the first column, for which `header` has an empty heading.
     var hasRowNames = false
     var omitted = OmittedText()

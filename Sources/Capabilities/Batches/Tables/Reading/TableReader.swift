@@ -8,6 +8,7 @@ struct TableReader {
     private var records: RecordReader
     /// Takes the place of `records` if the format has named fields.
     private var fields: FieldReader?
+    private var repeatedHeadings: RepeatedHeadings
     private let isFormatGuessed: Bool
     private var bytesToSkip: Int
 
@@ -24,6 +25,7 @@ struct TableReader {
         records = RecordReader(layout.format, quotes: layout.quotes)
         fields = layout.format.hasNamedFields ? FieldReader(layout.format) : nil
         isFormatGuessed = hints.format == nil
+        repeatedHeadings = RepeatedHeadings(layout, rule: hints.repeatedHeadings ?? (isFormatGuessed ? .skip : .data))
         bytesToSkip = layout.skippedBytes
     }
 
@@ -35,7 +37,8 @@ struct TableReader {
             case .text where layout.format.separator != nil: " Quotes are text."
             default: ""
             }
-        return ["Read as \(layout.format.title), in \(encoding.rawValue).\(quotes)"] + layout.notes + (fields?.notes ?? [])
+        return ["Read as \(layout.format.title), in \(encoding.rawValue).\(quotes)"] + layout.notes + repeatedHeadings.notes
+            + (fields?.notes ?? [])
     }
 
     /// Records that name their fields have their whole header only at the file's end. This takes it from a reader that has got there.
@@ -59,7 +62,9 @@ struct TableReader {
         bytesToSkip = max(0, bytesToSkip - text.count)
         // An earlier row's error comes first.
         var rows: [[String]] = []
-        for record in found where record.number >= layout.dataRow { rows.append(try row(of: record)) }
+        for record in found where record.number >= layout.dataRow {
+            if let data = try repeatedHeadings.take(record) { rows.append(try row(of: data)) }
+        }
         if let failure { throw failure }
         if isLast, rowCount == 0 || layout.header.isEmpty {
             let what =
@@ -77,16 +82,9 @@ struct TableReader {
             throw .mixed(layout.format, with: "an export of references", at: "row \(record.number)")
         }
         let width = layout.header.count
-        guard record.extent <= width else {
-            throw TableError(
-                "too_many_cells",
-                "row \(record.number) has \(record.extent) cells, but the header has \(width): put quotes around a text that has a "
-                    + "\(layout.format.rawValue), or give each column a heading")
-        }
+        guard record.extent <= width else { throw .tooManyCells(in: record, width: width, layout) }
         rowCount += 1
-        guard rowCount <= maxRows else {
-            throw TableError("too_many_requests", "a table may have at most \(maxRows) rows here: split it")
-        }
+        guard rowCount <= maxRows else { throw .tooManyRows(limit: maxRows) }
         return Array(record.cells.prefix(width))
     }
 }

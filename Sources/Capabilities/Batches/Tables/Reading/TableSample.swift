@@ -114,6 +114,7 @@ struct TableSample {
             let isHeader = index != nil && record.number >= layout.headerRow && record.extent <= layout.header.count
             if isHeader { keptBytes += record.cells.reduce(0) { $0 + jsonQuoted($1).utf8.count + 1 } }
             guard record.number != layout.headerRow else { continue }
+            if record.number < layout.headerRow { layout.titles.append(record) }
             if isHeader, keptBytes <= Self.maxKeptHeaderBytes {
                 layout.subheaders.append(record)
             } else {

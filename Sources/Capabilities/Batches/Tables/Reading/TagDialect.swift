@@ -68,6 +68,10 @@ struct TagDialect {
         return isTag ? (name, value.withoutOuterSpaces) : nil
     }
 
+    func isTitleOrAbstract(_ tag: String) -> Bool {
+        columns.contains { ["title", "abstract"].contains($0.key) && $0.value.contains(tag) }
+    }
+
     func fields(of tagged: [NamedField]) -> [NamedField] {
         var values = Dictionary(grouping: tagged.filter { !$0.text.isEmpty }, by: \.name).mapValues { $0.map(\.text) }
         var fields: [NamedField] = []

@@ -9,6 +9,10 @@ struct TaggedReader {
     private(set) var omitted = OmittedText()
     private var firstTag: String?
     private var fields: [NamedField] = []
+    /// The last record, until the next begins. Ovid writes further fields of a record after its end.
+    private var ended: [NamedField]?
+    /// False between records, where `fields` belong to `ended`.
+    private var isInRecord = false
     private var recordLine = 0
     private var recordBytes = 0
     private var followsEmptyLine = false
@@ -18,33 +22,49 @@ struct TaggedReader {
 
     init(_ dialect: TagDialect) { self.dialect = dialect }
 
-    /// Returns the record that a line completes.
-    mutating func take(_ line: ArraySlice<UInt8>, number: Int) throws(TableError) -> [NamedField]? {
+    /// Returns the records that a line completes.
+    mutating func take(_ line: ArraySlice<UInt8>, number: Int) throws(TableError) -> [[NamedField]] {
         let text = line.withoutOuterSpaces
         defer { followsEmptyLine = text.isEmpty }
-        guard !text.isEmpty else { return nil }
+        guard !text.isEmpty else { return [] }
         let mayHaveEnded = dialect.endTag == nil && (followsEmptyLine || !strayLines.isEmpty) && line.first != 32
-        if fields.isEmpty || dialect.endTag == nil { try checkFormat(of: line, number: number) }
+        if !isInRecord || dialect.endTag == nil { try checkFormat(of: line, number: number) }
         guard let (tag, value) = dialect.split(line) else {
-            if fields.isEmpty || mayHaveEnded { try omit(text, number: number) } else { try continueField(with: text) }
-            return nil
+            if !isInRecord || mayHaveEnded { try omit(text, number: number) } else { try continueField(with: text) }
+            return []
         }
-        if fields.isEmpty, dialect.fileTags.contains(tag) { return nil }
-        if tag == dialect.endTag {
-            let record = endRecord()
-            // A file without a last line end was joined with the next.
-            if let (tag, value) = dialect.split(value.withoutByteOrderMark) { try add(tag, value, number: number) }
-            return record
-        }
-        let record = dialect.endTag == nil && tag == firstTag ? endRecord() : nil
-        try add(tag, value, number: number)
-        return record
+        if !isInRecord, dialect.fileTags.contains(tag) { return [] }
+        guard tag == dialect.endTag else { return try takeField(tag, value, number: number) }
+        let records = takeEndTag()
+        // A file without a last line end was joined with the next.
+        guard let (tag, value) = dialect.split(value.withoutByteOrderMark) else { return records }
+        return records + (try takeField(tag, value, number: number))
     }
 
-    mutating func finish() throws(TableError) -> [NamedField]? {
-        guard fields.isEmpty || dialect.endTag == nil else { throw missingEnd }
+    mutating func finish() throws(TableError) -> [[NamedField]] {
+        guard !isInRecord || dialect.endTag == nil else { throw missingEnd }
         guard strayLines.count <= max(mostStrayLines, Self.maxLinesAfterLastRecord) else { throw strayText }
         return endRecord()
+    }
+
+    private mutating func takeField(_ tag: String, _ value: ArraySlice<UInt8>, number: Int) throws(TableError)
+        -> [[NamedField]]
+    {
+        let beginsRecord = tag == firstTag && (dialect.endTag == nil || ended != nil)
+        let records = beginsRecord ? endRecord() : []
+        try add(tag, value, number: number)
+        if ended == nil || dialect.isTitleOrAbstract(tag) { isInRecord = true }
+        return records
+    }
+
+    private mutating func takeEndTag() -> [[NamedField]] {
+        guard firstTag == dialect.singleTag else { return endRecord() }
+        guard isInRecord else { return [] }
+        // If a record is still held, this one has lacked its first tag.
+        let earlier = ended.map(dialect.fields)
+        ended = fields
+        clearFields()
+        return earlier.map { [$0] } ?? []
     }
 
     private func checkFormat(of line: ArraySlice<UInt8>, number: Int) throws(TableError) {
@@ -77,17 +97,30 @@ struct TaggedReader {
     }
 
     private mutating func omit(_ text: ArraySlice<UInt8>, number: Int) throws(TableError) {
-        strayLines.append(number)
+        if dialect.endTag == nil || !Self.isLink(text) { strayLines.append(number) }
         guard strayLines.count <= Self.maxLinesBetweenRecords else { throw strayText }
         let isRecordNumber = text.allSatisfy { $0.isDecimalDigit || $0 == UInt8(ascii: ".") }
         if !isRecordNumber { omitted.add(String(decoding: text, as: UTF8.self), at: "line \(number)") }
     }
 
-    private mutating func endRecord() -> [NamedField]? {
-        let record = fields.isEmpty ? nil : dialect.fields(of: fields)
+    /// Such as `Link to the full text: https://…`. A record may be followed by any number of them.
+    private static func isLink(_ text: ArraySlice<UInt8>) -> Bool {
+        let label = text.prefix { $0.isLetter || $0 == 32 }
+        let rest = text[label.endIndex...]
+        return text.starts(with: "Link to ".utf8) || rest.starts(with: "://".utf8) || rest.starts(with: ": http".utf8)
+    }
+
+    private mutating func endRecord() -> [[NamedField]] {
+        let all = (ended ?? []) + fields
+        ended = nil
+        clearFields()
+        return all.isEmpty ? [] : [dialect.fields(of: all)]
+    }
+
+    private mutating func clearFields() {
         fields = []
+        isInRecord = false
         recordBytes = 0
-        return record
     }
 
     private var missingEnd: TableError {

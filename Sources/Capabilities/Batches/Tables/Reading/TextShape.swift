@@ -2,12 +2,16 @@ import Base
 
 /// What the first lines of a text show of its kind, whatever the file's name.
 struct TextShape {
+    private let text: ArraySlice<UInt8>
     private let lines: [ArraySlice<UInt8>]
 
     init(_ text: ArraySlice<UInt8>) {
-        let maxLines = TaggedReader.maxLinesBetweenRecords + 1
-        let first = text.split(maxSplits: maxLines, whereSeparator: \.isLineEnd).prefix(maxLines)
-        lines = first.filter { !$0.withoutOuterSpaces.isEmpty }
+        self.text = text
+        lines = Self.lines(of: text, atMost: TaggedReader.maxLinesBetweenRecords + 1)
+    }
+
+    private static func lines(of text: ArraySlice<UInt8>, atMost count: Int) -> [ArraySlice<UInt8>] {
+        text.split(maxSplits: count, whereSeparator: \.isLineEnd).prefix(count).filter { !$0.withoutOuterSpaces.isEmpty }
     }
 
     /// The format that the text announces, if any.
@@ -31,6 +35,12 @@ struct TextShape {
             }
             // A table may have a reference within a cell.
             if beginsAsTable || line.count(where: { $0 == UInt8(ascii: "\"") }) % 2 == 1 { break }
+        }
+        let export = TextExport(Self.lines(of: text, atMost: TextExport.maxLines))
+        // Two sentences may have the same number of commas by chance.
+        let hasCells = beginsAsTable && first.firstRange(of: ", ".utf8) == nil
+        if let advice = export.advice(isTable: hasCells || hints.hasSuffix(".csv", ".tsv")) {
+            throw TableError("unsupported_file", advice)
         }
         return nil
     }
