@@ -129,7 +129,8 @@ def test_a_login_warns_and_its_end_keeps_the_work(user, node):
     user.click("Log in again")
     user.log_in(TOKENS["viewer"])
     user.sees("viewer", within="header")
-    assert user.wait("document.querySelector('textarea')?.value").startswith("Explain")
+    assert user.wait("document.querySelector('textarea')?.placeholder").startswith("Explain")
+    assert user.evaluate("document.querySelector('textarea').value") == ""
     assert "A draft" not in user.evaluate("JSON.stringify(sessionStorage)")
 
 

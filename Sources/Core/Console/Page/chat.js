@@ -97,12 +97,15 @@ function following(element, change) {
  * @param fields inputs that stand before the message
  * @param model returns the name of the model to ask
  * @param headers returns further header fields of a request
+ * @param example a first message, which is sent if the user has typed none
  * @param describeRoute returns a sentence, without its full stop, on where a response comes from
  * @param onDraft is called with the message that has not been sent, when it changes
  * @param earlierTurns what `savedTurns` has returned
  * @returns `{ pane, draw, clear, savedTurns }`. The page calls `draw` whenever it renders.
  */
-export function createChat({ fields = [], model, headers = () => ({}), draft, describeRoute, onDraft = () => {}, earlierTurns = [] }) {
+export function createChat({
+    fields = [], model, headers = () => ({}), draft = "", example, describeRoute, onDraft = () => {}, earlierTurns = [],
+}) {
     let turns = earlierTurns;
     let inFlight;
     const text = h("textarea", { name: "text", rows: 3, required: true, dir: "auto", oninput: () => onDraft(text.value) }, draft);
@@ -113,8 +116,9 @@ export function createChat({ fields = [], model, headers = () => ({}), draft, de
         class: "say", novalidate: true,
         onsubmit: event => {
             event.preventDefault();
-            if (inFlight) inFlight.abort();
-            else if (form.reportValidity() && text.value.trim()) sendMessage();
+            if (inFlight) return inFlight.abort();
+            if (!text.value) setDraft(text.placeholder);
+            if (form.reportValidity() && text.value.trim()) sendMessage();
         },
     }, fields, h("label", { class: "long" }, "Message (Shift+Enter for a new line)", text), send, newChat);
     text.addEventListener("keydown", event => {
@@ -173,6 +177,7 @@ export function createChat({ fields = [], model, headers = () => ({}), draft, de
     }
 
     function draw() {
+        text.placeholder = turns.length ? "" : example;
         // While an answer grows, the earlier ones stay as they are.
         const isGrowing = inFlight && transcript.children.length === turns.length;
         const update = () => turns.forEach((turn, index) => {

@@ -18,7 +18,7 @@ function describeRoute(response) {
 
 const model = h("select", { name: "model", required: true });
 const chat = createChat({
-    fields: h("label", {}, "Model", model), model: () => model.value, draft: "Why do sites share their models?", describeRoute,
+    fields: h("label", {}, "Model", model), model: () => model.value, example: "Why do sites share their models?", describeRoute,
 });
 
 registerOwner("try", container => {

@@ -12,7 +12,7 @@ import { recall, remember } from "./work.js";
 
 /**
  * @typedef {{ site: string, data_classes: string[], data_paths: string[] }} Site
- * @typedef {{ id: string, state: string, capabilities: string[], sites: Site[] }} Model
+ * @typedef {{ id: string, state: string, capabilities: string[], sites: Site[], description?: string }} Model
  */
 
 const MAX_ROWS = 100;

@@ -54,7 +54,7 @@ onOtherUser(() => {
 
 /** @param {string} name */
 const openChat = name => createChat({
-    model: () => name, headers: labelHeaders, earlierTurns: storedTurns().get(name), draft: recall(`draft ${name}`) ?? EXAMPLE,
+    model: () => name, headers: labelHeaders, earlierTurns: storedTurns().get(name), draft: recall(`draft ${name}`), example: EXAMPLE,
     onDraft: (/** @type {string} */ text) => remember(`draft ${name}`, text),
     describeRoute: (/** @type {Response} */ { headers }) =>
         [headers.has("x-mesh-site") ? `Ran at ${headers.get("x-mesh-site")}` : "Accepted"],
@@ -83,6 +83,7 @@ function conversation({ models, model, projects }) {
             link(modelLink(model.id), "About this model")),
         h("div", {}, model.state !== "running" && h("div", { class: "notice" }, modelState(model), startButton(model))),
         maintenanceNotices([model]),
+        h("p", { class: "muted", dir: "auto", hidden: !model.description }, model.description),
         destination(model),
         h("div", { "data-own": "chat", "data-key": model.id }),
         h("p", { class: "ran" }, "Only this tab keeps the conversation, until your login ends."),
