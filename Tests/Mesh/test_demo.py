@@ -9,6 +9,7 @@ import subprocess
 import httpx
 import pytest
 
+from testkit.clients.tables import create, result_of, rows_of
 from testkit.manual.pages import PAGES
 from testkit.processes import descendants, wait_for, wait_until_gone
 from testkit.rigs.harness import PROGRAM
@@ -41,6 +42,10 @@ def test_the_site_that_answered_is_killed_and_the_other_answers(tmp_path: pathli
         address, token = re.search(r"(http\S+).* (\S+)\n", output.read_text()).groups()
         assert httpx.get(address, headers={"Accept": "text/html"}).is_success
         assert httpx.post(f"{address}page/session", headers={"Authorization": f"Bearer {token}"}).is_success
+        with httpx.Client(base_url=address, headers={"Authorization": f"Bearer {token}"}, timeout=SECONDS) as client:
+            assert all("simulated" in model["description"] for model in client.get("/v1/models").json()["data"])
+            created = create(client, "text\nHello.\n", model="chat-small", choices=["yes", "no"])
+            assert rows_of(result_of(client, created))[1][1:] in (["yes", ""], ["no", ""])
         ask, explain, kill, ask_again = re.findall(r"^# \d\..*\n(.*)$", output.read_text(), re.MULTILINE)
         assert f"X-Mesh-Site: {first}" in paste(ask.replace("curl ", f"curl -H 'Mesh-Site: {first}' ", 1))
         assert re.search("^X-Mesh-Site: (oakridge|nersc)", paste(request_of_readme(ask)), re.MULTILINE)

@@ -60,11 +60,15 @@ package enum DemoCommand {
     /// Three sites of different speeds; A lacks the model that B and C share. If Python is available to run our function, C serves it through
     /// emulated Globus Compute, so that the demo covers the whole path.
     private static func topology(_ real: RealModel?) -> Topology {
-        func simulated(_ tokensPerSecond: Double, _ slots: Int) -> Topology.Backend {
-            .simulated(SimulatedServerOptions(timeToFirstTokenSeconds: 0.1, tokensPerSecond: tokensPerSecond, slots: slots))
+        func simulated(_ id: String, tokensPerSecond: Double, slots: Int) -> Topology.Model {
+            let options = SimulatedServerOptions(
+                timeToFirstTokenSeconds: 0.1, tokensPerSecond: tokensPerSecond, slots: slots)
+            var model = Topology.Model(id: id, backend: .simulated(options))
+            model.description.summary = "This model is simulated: its answers are random."
+            return model
         }
         func shared(_ index: Int) -> Topology.Model {
-            guard let real else { return Topology.Model(id: sharedName(nil), backend: simulated(index == 0 ? 60 : 30, 4)) }
+            guard let real else { return simulated(sharedName(nil), tokensPerSecond: index == 0 ? 60 : 30, slots: 4) }
             return Topology.Model(
                 id: RealModel.name, backend: .external(.openAI(.at("http://127.0.0.1:\(real.ports[index])/v1"))))
         }
@@ -88,13 +92,13 @@ package enum DemoCommand {
             sites: [
                 Topology.Site(
                     site: "argonne", nodes: [Topology.Node(node: "a1")],
-                    models: [Topology.Model(id: chat, backend: simulated(40, 4))]),
+                    models: [simulated(chat, tokensPerSecond: 40, slots: 4)]),
                 Topology.Site(
                     site: "oakridge", nodes: [Topology.Node(node: "b1")],
-                    models: [Topology.Model(id: chat, backend: simulated(80, 8)), shared(0)]),
+                    models: [simulated(chat, tokensPerSecond: 80, slots: 8), shared(0)]),
                 Topology.Site(
                     site: "nersc", nodes: [Topology.Node(node: "c1")],
-                    models: [Topology.Model(id: chat, backend: simulated(20, 2)), behindGlobus(shared(1))]),
+                    models: [simulated(chat, tokensPerSecond: 20, slots: 2), behindGlobus(shared(1))]),
             ])
     }
 

@@ -147,7 +147,7 @@ package struct ModelConfiguration: Equatable, Sendable {
 /// A model's declared properties. Omitted ones are queried from its server, if it reports them.
 package struct ModelDescription: Equatable, Sendable {
     /// What the model is good for, in a sentence or two for users.
-    var summary: String?
+    package var summary: String?
     /// Where the weights come from, such as `meta-llama/Llama-3.1-8B-Instruct`.
     var repository: String?
     var revision: String?

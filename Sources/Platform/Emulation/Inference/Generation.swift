@@ -65,7 +65,7 @@ final class Generation {
         server.metrics.latency.add(nanoseconds: exchange.stream.now &- exchange.startedAt)
     }
 
-    var finishReason: String { request.stops ? "stop" : "length" }
+    var finishReason: String { request.stops || !request.rowMembers.isEmpty ? "stop" : "length" }
 
     var usage: String { usage(completion: request.kind == .embedding ? 0 : request.tokens * request.choices) }
 
@@ -150,6 +150,16 @@ extension Generation {
         recordEnd(finishReason)
     }
 
+    /// A JSON object with a word or one of the choices for each member. It depends only on the prompt.
+    private var row: String {
+        let pairs = request.rowMembers.enumerated().map { index, member in
+            let word = WireValue.string(text.token(index, choice: 0, after: request.position))
+            let drawn = Int(request.promptHash % UInt64(max(member.choices.count, 1)))
+            return WirePair(member.name, member.choices.dropFirst(drawn).first ?? word)
+        }
+        return String(decoding: WireValue.dictionary(pairs).json, as: UTF8.self)
+    }
+
     /// Sends a non-streamed response, after the time it takes to generate all tokens.
     func respond() async throws(TransportError) {
         try await waitForToken(0)
@@ -162,7 +172,9 @@ extension Generation {
         response += "\"choices\":["
         for choice in 0..<request.choices {
             if choice > 0 { response += "," }
-            let words = "\"\(text.text(tokens: request.tokens, choice: choice, after: request.position))\""
+            let words =
+                request.rowMembers.isEmpty
+                ? "\"\(text.text(tokens: request.tokens, choice: choice, after: request.position))\"" : jsonQuoted(row)
             let content = isChat ? "\"message\":{\"role\":\"assistant\",\"content\":\(words)}" : "\"text\":\(words)"
             response += "{\"index\":\(choice),\(content),\"logprobs\":null,\"finish_reason\":\"\(finishReason)\"}"
         }

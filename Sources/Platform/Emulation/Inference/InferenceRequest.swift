@@ -1,3 +1,4 @@
+import Base
 import Transport
 
 /// A parsed request. It holds no references into the body.
@@ -32,6 +33,8 @@ struct InferenceRequest {
     var inputHashes: [UInt64] = []
     var dimensions = Embedding.defaultDimensions
     var wantsBase64 = false
+    /// The allowed values of each member, if the answer is to be a table's row. Any text is allowed where there are none.
+    var rowMembers: [(name: String, choices: [WireValue])] = []
 
     /// - Throws: 400 or 404 in vLLM's format.
     init(_ kind: Kind, _ body: UnsafeRawBufferPointer, settings: SimulatedServerSettings) throws(Refusal) {
@@ -53,6 +56,7 @@ struct InferenceRequest {
             throw .badRequest("Field required: \(kind.promptField)", parameter: "\(kind.promptField)")
         }
         self.model = model
+        rowMembers = fields.rowMembers
         streams = scan.stream && kind != .embedding
         includesUsage = scan.includeUsage
         includesRunningUsage = includesUsage && fields.wantsRunningUsage
@@ -151,6 +155,7 @@ private struct PromptFields: JSONFieldVisitor {
     var wantsRunningUsage = false
     /// A token of `logit_bias` that is not in the vocabulary.
     var unknownToken: Int?
+    var rowMembers: [(name: String, choices: [WireValue])] = []
 
     mutating func field(key: Range<Int>, value: Range<Int>, kind: JSONKind) throws(JSONSyntaxError) {
         let name = JSONText.withoutQuotes(UnsafeRawBufferPointer(rebasing: body[key]))
@@ -165,6 +170,11 @@ private struct PromptFields: JSONFieldVisitor {
             wantsBase64 = text.elementsEqual("base64".utf8)
         } else if name.elementsEqual("stream_options".utf8), kind == .object {
             wantsRunningUsage = try Members.of(text)["continuous_usage_stats"] == "true"
+        } else if name.elementsEqual("response_format".utf8), kind == .object {
+            guard let format = (try? WireJSON.parse(Array(text)))?["json_schema"], format["name"]?.text == "row" else {
+                return
+            }
+            rowMembers = (format["schema"]?["properties"]?.pairs ?? []).map { ($0.name, $0.value["enum"]?.items ?? []) }
         } else if name.elementsEqual("logit_bias".utf8), kind == .object {
             unknownToken = try Members.of(text).keys.compactMap { Int($0) }.filter { $0 >= InferenceRequest.vocabularySize }
                 .min()
