@@ -115,6 +115,7 @@ struct Program {
             case .batchList: try BatchCommand.list(invocation)
             case .batchWatch: try BatchCommand.watch(invocation)
             case .batchCancel: try BatchCommand.cancel(invocation)
+            case .batchDelete: try BatchCommand.delete(invocation)
             case .batchRetry: try BatchCommand.retry(invocation)
             case .batchAsk: try BatchCommand.ask(invocation)
             case .batchFetch: try BatchFetch.run(invocation)

@@ -69,6 +69,20 @@ def test_a_table_at_the_release_is_summarized(members: list[Member]):
     assert (summary["prompt"], summary["answered"]) == ("Greet: {text}", 1)
 
 
+def test_a_table_at_the_release_gets_a_second_question(members: list[Member]):
+    release, current = members
+    first = create(release.client, "text\nHello.\nBye.\n", model=f"at-{release.site}", prompt="{text}")
+    result_of(current.client, first)
+    rows = current.client.get(f"/v1/batches/{first.json()['id']}/table?preview=5&rows=answered&skip=1").json()["rows"]
+    assert [row["number"] for row in rows] == [2]
+    table = {"model": f"at-{current.site}", "prompt": "{answer}", "where": {"column": "text", "values": ["Bye."]}}
+    second = current.client.post("/v1/batches", json={
+        "input_file_id": first.json()["id"], "endpoint": "/v1/chat/completions", "completion_window": "24h",
+        "table": table})
+    assert rows_of(result_of(release.client, second))[1:] == [
+        ["Hello.", ANSWER, "", "", "not asked: left out by text"], ["Bye.", ANSWER, "", ANSWER, ""]]
+
+
 def test_a_table_that_must_stay_on_site_is_not_retried_through_the_other_node(pair: list[Member]):
     entry, owner = pair
     cut = create(owner.client, "text\nHello.\n", model=f"at-{owner.site}", prompt="{text}",

@@ -98,6 +98,77 @@ def test_refusals_name_the_cause(node, content, prompt, words):
 
 
 @cases(
+    ("content", "words"),
+    {
+        "Scopus": ("Scopus\nEXPORT DATE: 1 May 2024\n\nDoe J.\nBees\n", "Scopus's plain text: export"),
+        "Embase by row": ('"TITLE","Bees"\n"AUTHOR NAMES","Doe J.","Roe R."\n', "Embase's CSV"),
+        "Embase's text": ("RECORD 1\nTITLE\n  Bees\n", "Embase's plain text"),
+        "PubMed's abstracts": ("1. Bee J. 2020;1:2.\n\nBees.\n\nOn bees.\n\nPMID: 1\n", "in the format PubMed"),
+        "PubMed's summaries": ("1: Doe J. Bees. Bee J.\n2020;1:2. PMID: 1.\n", "in the format PubMed"),
+        "Ovid": ("Database: APA PsycInfo\n\n<1>\nVN  - Ovid Technologies\nTI  - Bees\n", "Ovid's text"),
+        "Cochrane": ("Record #1 of 2\nID: CN-1\nTI: Bees\n", "Cochrane"),
+        "EndNote": ('Doe, J. (2020). "Bees." Bee J 1: 2.\n\tOn bees, and hives.\n', "EndNote's annotated list"),
+        "any other": ("Doe, J.\nBees\nAbstract: On bees.\n\nRoe, R.\nAnts\nAbstract: On ants.\n", "as RIS"),
+    },
+)
+def test_exports_for_reading_are_named(node, content, words):
+    assert words in preview(node, content, "t.txt")["error"]["message"]
+    assert preview(node, content, "t.txt", format="lines")["rows"][0] == [content.partition("\n")[0]]
+
+
+@pytest.mark.parametrize("encoding", ["gbk", "big5", "shift_jis", "euc_kr"])
+def test_east_asian_encodings_are_refused_truly(node, encoding):
+    content = "id,text\n1,女\n2,時間不足\n3,週末利用希望\n4,女\n".encode(encoding)
+    message = create(node.client, content, prompt="{text}").json()["error"]["message"]
+    assert "Chinese, Japanese and Korean are read only in UTF-8" in message and "other parts" not in message
+
+
+@pytest.mark.parametrize("last", ["", "NL  - Ant J\n", "\nLink to the text: https://a.example\nhttps://b.example\n"])
+def test_fields_after_the_end_of_a_record_belong_to_it(node, last):
+    first = "1.\nTY  - JOUR\nT1  - Bees\nER  - \nNL  - Bee J\n\nLink to the text: https://a.example\n\n"
+    found = preview(node, f"{first}2.\nTY  - JOUR\nT1  - Ants\nER  - \n{last}", "t.ris")
+    rows = [dict(zip((column["name"] for column in found["columns"]), row, strict=False)) for row in found["rows"]]
+    journal = "Ant J" if last.startswith("NL") else None
+    assert [(row["title"], row.get("NL")) for row in rows] == [("Bees", "Bee J"), ("Ants", journal)]
+
+
+@cases(
+    ("content", "rows"),
+    {
+        "another order": ("a,b,c\n1,2,3\nA,c,b\n4,6,5\n", ["1|2|3", "4|5|6"]),
+        "fewer columns": ("a,b,c\n1,2,3\na,c\n4,6\n", ["1|2|3", "4||6"]),
+        "trailing separators": ("a,b,c,\n1,2,3,\nc,a,\n6,4,\n", ["1|2|3|", "4||6"]),
+        "byte order marks": ('\ufeff"a","b"\n1,2\n' * 2, ["1|2", "1|2"]),
+        "titles": ("sep=,\nOur search\na,b\n1,2\n" * 2, ["1|2", "1|2"]),
+        "surveys": ("ResponseId,Q1\nResponse ID,Why?\nR1,So\n" * 2, ["R1|So", "R1|So"]),
+        "ticked boxes": ("name,Tea,Milk\nAnn,Tea,Milk\n,Tea,Milk\n", ["Ann|Tea|Milk", "|Tea|Milk"]),
+    },
+)
+def test_joined_tables(node, content, rows):
+    assert ["|".join(row) for row in preview(node, content)["rows"]] == rows
+
+
+def test_a_given_format_reads_repeated_headings_as_data(node):
+    found = preview(node, "a,b\n1,2\n" * 2, format="comma")
+    assert found["row_count"] == 3 and "Row 3 repeats the headings, and is read as data." in found["notes"]
+    assert preview(node, "a,b\n1,2\n" * 2, format="comma", repeated_headings="skip")["row_count"] == 2
+
+
+@pytest.mark.parametrize("gap", ["", "\n"])
+@cases(
+    ("rest", "words"),
+    {
+        "commas in texts": ("Ants,small, red\nWasps,big, yellow\nFlies,quick, black\n", "has 3 cells"),
+        "a wider export": ("name,text,year\n" + "Ants,small,2020\n" * 3, "also has the column {year}"),
+    },
+)
+def test_wider_rows_do_not_replace_the_header(node, gap, rest, words):
+    content = f"name,text\nBees,busy\n{gap}{rest}"
+    assert words in create(node.client, content, prompt="{text}").json()["error"]["message"]
+    assert preview(node, content).get("header_row", 1) == 1
+
+
+@cases(
     ("content", "names", "rows", "questions"),
     {
         "row names": ('"a"\t"b"\n"x"\t7\t"c"\n"y"\t8\t"d"\n', "column 1|a|b", ["x|7|c", "y|8|d"], []),

@@ -50,7 +50,7 @@ def test_status_says_what_was_asked_and_answered(node):
         'Be "brief".\n    \\u001b[2J',
         "Answer with a JSON object",
         "Options: seed 7.",
-        "3 of 5 rows got an answer; 1 failed or did not finish; 1 could not be asked",
+        "3 of 5 rows got an answer; 1 failed; 1 could not be asked",
         "yes (2), no (1), unclear (0)",
         time.strftime("%Y-%m-%d: site other", time.gmtime(source["last_at"])),
         "revision=r1; dtype=bf16",
@@ -83,7 +83,10 @@ def test_a_new_question_needs_no_upload(node):
     assert "only some rows" in asked.stderr
     node.client.delete(f"/v1/batches/{first}").raise_for_status()
     second = node.client.get(f"/v1/batches/{asked.stdout.strip()}")
-    assert rows_of(result_of(node.client, second))[1:] == [["1", "x", "Now x", ""], ["", "y", "Now y", ""]]
+    assert rows_of(result_of(node.client, second))[1:] == [
+        ["1", "x", "1", "", "Now x", ""],
+        ["", "y", "", "not asked: the prompt's cells are empty", "Now y", ""],
+    ]
     assert "further rows" in summary_of(node, second.json()["id"])["methods"]
 
 

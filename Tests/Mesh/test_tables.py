@@ -193,7 +193,8 @@ def test_the_reader_agrees_with_pythons(node):
         preview = node.client.post("/v1/tables/preview", json={"input_file_id": upload(node.client, content)}).json()
         assert (preview.get("rows"), preview.get("row_count")) == (rows[:5], len(rows)), (seed, preview)
         assert preview["columns"] == [
-            {"name": name, "bytes": sum(len(row[index].encode()) for row in rows)} for index, name in enumerate(header)
+            {"name": name, "bytes": len("".join(cells).encode()), "empty": sum(not cell.strip() for cell in cells)}
+            for name, *cells in zip(header, *rows, strict=True)
         ], seed
 
 

@@ -58,6 +58,8 @@ package final class BatchLineAttempt {
     package var mayQueue = false
     /// The label of the stored responses that the line continues or refers to. Its result has that label too.
     package internal(set) var inheritedLabel = DataLabel()
+    /// The defaults of a model group that were added to the line, as a JSON object.
+    package internal(set) var addedDefaults = "{}"
     /// What the router begins with.
     private(set) var history = AttemptHistory.initial
     private let attemptsLeft: Int

@@ -10,7 +10,7 @@ extension ParsedRequest {
         guard let defaults, let api = route.defaultsAPI else { return self }
         let bytes = bytes(of: call)
         let memory = call.client.memory
-        return try await offLoop(.parsing(bytes.count)) { () throws(APIError) in
+        let parsed = try await offLoop(.parsing(bytes.count)) { () throws(APIError) -> ParsedRequest in
             guard let edits = defaults.edits(for: bytes, in: api) else { return self }
             let filled = try APIError.ifShort { () throws(MemoryShortage) in
                 try GeneratedBody(bytes, with: edits.splices, charging: memory)
@@ -21,6 +21,8 @@ extension ParsedRequest {
             let facts = try BodyFacts(filled.bytes, route, contentTypes: [], memory: memory)
             return ParsedRequest(route: route, body: body, facts: facts, draft: draft)
         }
+        if let filled = parsed.draft.filledFields { call.lineAttempt?.addedDefaults = defaults.json(of: filled) }
+        return parsed
     }
 }
 

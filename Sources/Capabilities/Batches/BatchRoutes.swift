@@ -20,7 +20,8 @@ extension BatchesCapability {
             .init(
                 .storedData, "Create a batch: run a file's requests on spare capacity, behind interactive requests",
                 text: "With `table`, the file is CSV or text, and each of its rows becomes a request. "
-                    + "`input_file_id` may then be the id of a table's batch, to ask its rows a new question.",
+                    + "`input_file_id` may then be the id of a table's batch, to ask its rows a new question. "
+                    + "The earlier answers become columns such as `answer_1`, and `table.where` can choose rows by them.",
                 body: .init(
                     schema: .batchRequest,
                     example: #"{"input_file_id":"file-…","endpoint":"/v1/chat/completions","completion_window":"24h"}"#),
@@ -77,18 +78,26 @@ extension BatchesCapability {
         if let table = request.table, let earlier = StoredObjectID(request.file), earlier.kind == .batch {
             return await call.json(JSONWriter.text(try await createBatch(ofTable: table, in: earlier, request, call).write))
         }
+        if let table = request.table {
+            return await call.json(JSONWriter.text(try await createBatch(ofTable: table, request, call).write))
+        }
         let input = try fileID(request.file)
         var terms = try api.terms(of: call)
-        let metadata = try await fetchMetadata(of: input, call)
-        terms.narrow(by: DataLabel(ofFile: metadata))
-        try api.checkMove(of: "the input file", terms.conditions.label, from: input.storingNode.site, to: meshState.me.site)
-        if let table = request.table {
-            return await call.json(JSONWriter.text(try await createBatch(ofTable: table, request, terms, call).write))
-        }
+        let metadata = try await takeLabel(of: input, into: &terms, call)
         let job = try await createBatch(try manifest(of: request, terms, call), manager) { (manifest) throws(APIError) in
             try await self.storeBatch(manifest, of: input, metadata, call, manager)
         }
         await call.json(JSONWriter.text(job.write))
+    }
+
+    /// Narrows the terms by an input file's label, which must allow this site. Returns the file's object.
+    func takeLabel(of input: StoredObjectID, into terms: inout RequestTerms, _ call: HTTPCall) async throws(APIError)
+        -> WireValue
+    {
+        let metadata = try await fetchMetadata(of: input, call)
+        terms.narrow(by: DataLabel(ofFile: metadata))
+        try api.checkMove(of: "the input file", terms.conditions.label, from: input.storingNode.site, to: meshState.me.site)
+        return metadata
     }
 
     /// Creates a batch and starts it.
@@ -343,6 +352,7 @@ extension Schema {
                     .optional([
                         "rows": .integer, "format": .enumeration(TableFormat.self), "from_workbook": .optional(.boolean),
                         "prompt_start": .optional(.maybe(.text)), "partial": .optional(.boolean),
+                        "question": .optional(.integer), "file": .optional(.text),
                     ])
                 ),
             ]),

@@ -171,6 +171,18 @@ def table(call: Call) -> Outcome:
     return await_end(call, create_batch(call, table=task), "/v1/batches")
 
 
+def further_part(call: Call) -> Outcome:
+    """The text is in the table's second file. The first has no label, and nothing to ask."""
+    first = without_headers(call, "").user.request(
+        "POST", "/v1/files", data={"purpose": "user_data"}, files={"file": ("first.csv", "id,text\n1,\n")}
+    )
+    if first.is_error:
+        return await_end(call, first, "/v1/batches")
+    task = {"model": call.model, "prompt": "{text}", "parameters": {"max_tokens": 16}, "more_file_ids": [call.stored]}
+    created = create_batch(dataclasses.replace(call, stored=succeeded(first)["id"]), table=task)
+    return await_end(call, created, "/v1/batches")
+
+
 def retry(call: Call) -> Outcome:
     return await_end(call, call.user.post(f"/v1/batches/{call.stored}/retry", {"model": call.model}), "/v1/batches")
 

@@ -23,6 +23,7 @@ from testkit.ways.way_steps import (
     ended_site_batch,
     failed_table,
     form,
+    further_part,
     idempotent_chat,
     item_reference,
     message_batch,
@@ -239,6 +240,7 @@ DERIVED_WORK = [
     ),
     (stored_work("batch of a file", "POST /v1/batches", batch_of_file), batch_file),
     (stored_work("table", "POST /v1/batches", table), table_file),
+    (stored_work("further part of a table", "POST /v1/batches", further_part), table_file),
     (stored_work("new question", "POST /v1/batches", table), failed_table),
     (stored_work("retry", "POST /v1/batches/{id}/retry", retry), failed_table),
 ]
@@ -260,6 +262,7 @@ READING = [
     (reading("cancel a batch", "POST /v1/batches/{id}/cancel", only_removes=True), running(create_batch_with_file)),
     (reading("delete a batch", "DELETE /v1/batches/{id}", only_removes=True), ended_batch),
     (reading("preview a table", "POST /v1/tables/preview"), table_file),
+    (reading("preview a new question", "POST /v1/tables/preview"), failed_table),
     (reading("download a table", "GET /v1/batches/{id}/table"), failed_table),
     (reading("summarize a table", "GET /v1/batches/{id}/summary"), failed_table),
     (reading("download a retried table", "GET /v1/batches/{id}/table"), retried_table),

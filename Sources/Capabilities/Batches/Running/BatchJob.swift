@@ -238,6 +238,8 @@ extension BatchJob {
                     $0.field("prompt_start", table.task.promptStart)
                     $0.field("partial", table.isPartial ?? false)
                     $0.field("rows", table.rowCount)
+                    $0.field("question", table.questionNumber)
+                    if let file = table.files?.first { $0.field("file", file.name) }
                     $0.field("format", table.format.rawValue)
                     if table.isFromWorkbook { $0.field("from_workbook", true) }
                 }

@@ -211,7 +211,9 @@ private struct BatchCaller {
             return try sink.response()
         }
         await api.serve(call, InferenceWork(route: line.route))
-        return try sink.response()
+        var response = try sink.response()
+        response.defaults = attempt.addedDefaults
+        return response
     }
 
     private func requestBytes(_ line: BatchLine, _ text: [UInt8]) throws(TransportError) -> RequestBytes {

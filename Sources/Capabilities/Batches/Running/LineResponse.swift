@@ -15,6 +15,8 @@ struct LineResponse: Sendable {
     var contentType = ""
     /// The header `X-Mesh-Variant`.
     var variant = ""
+    /// The defaults that the node has added to the request, as a JSON object.
+    var defaults = "{}"
 
     /// Maximum size of one response. A larger one fails its line.
     static let maxBytes = 64 << 20
@@ -43,7 +45,10 @@ struct LineResponse: Sendable {
         var response = Array(#"{"status_code":\#(status),"request_id":"\#(jsonEscaped(requestID))","body":"#.utf8)
         response += bodyAsJSON
         // Not in the line's own `mesh`: earlier releases take a line with further members there for a truncated one.
-        if let answeredAt { response += #","mesh":{"variant":\#(jsonQuoted(variant)),"answered_at":\#(answeredAt)}"#.utf8 }
+        if let answeredAt {
+            response += #","mesh":{"variant":\#(jsonQuoted(variant)),"answered_at":\#(answeredAt),"#.utf8
+            response += #""defaults":\#(defaults)}"#.utf8
+        }
         response.append(UInt8(ascii: "}"))
         return (record, record.text(tag: tag, customID: customID, response: response, error: Self.null))
     }

@@ -96,7 +96,9 @@ actor BatchStore {
     }
 
     /// A `TablePage` as JSON; nil while an unfinished batch has no owner, because it is not known then which results count.
-    func encodedTablePage(of manifest: BatchManifest, from position: Int) throws(StorageError) -> [UInt8]? {
+    func encodedTablePage(of manifest: BatchManifest, from start: Int, for search: RowSearch?) throws(StorageError)
+        -> [UInt8]?
+    {
         let batch = BatchDirectory(path: path(manifest.id))
         let state = try batch.state().state
         let current = state.status.isFinal ? nil : owned[manifest.id]?.segment
@@ -106,13 +108,16 @@ actor BatchStore {
         var results =
             cached.map { tableResults.remove(at: $0) } ?? TableResults(batch: manifest.id, lineCount: table.rowCount)
         try results.scan(parts.output + parts.errors)
-        tableResults = tableResults.suffix(Self.maxTableResults - 1) + [results]
-        let (rows, next) = try results.page(of: try wholeFile(batch.tablePath), from: position, table.task)
+        defer { tableResults = tableResults.suffix(Self.maxTableResults - 1) + [results] }
+        let file = try wholeFile(batch.tablePath)
+        var position = start
+        let passed = search.map { results.pass(from: &position, for: $0) }
+        let (rows, next) = try results.page(of: file, from: position, table.task)
+        if state.status.isFinal, let next { results.digest(rows, at: position, next: next, of: table) }
         return JSONCoding.encode(
             TablePage(
                 table: table, fields: manifest.terms.fields, metadata: manifest.metadata, hasEnded: state.status.isFinal,
-                rows: rows,
-                next: next))
+                rows: rows, next: next, passed: passed))
     }
 
     /// Durably writes results; see `BatchOwnership.commit`.

@@ -7,6 +7,8 @@ struct AnswerOrigin: Codable, Sendable, Hashable {
     var variant: String?
     /// The model that the response names. It may be the successor of the one that was asked.
     var reportedModel: String?
+    /// The defaults of a model group that the node has added, as a JSON object. Releases before 0.5.0 did not record them.
+    var defaults: String?
     /// Seconds since 1970.
     var time: UInt32?
     /// For an answer that a retry has kept: its index in `BatchTable.earlierSettings`, if those are known.
@@ -26,6 +28,7 @@ extension AnswerOrigin {
         self.init(
             site: name(result?["mesh"]?["site"]), variant: name(response?["mesh"]?["variant"]),
             reportedModel: name(response?["body"]?["model"]),
+            defaults: (response?["mesh"]?["defaults"]).map { String(decoding: $0.json, as: UTF8.self) },
             time: (response?["mesh"]?["answered_at"]?.integer).flatMap { UInt32(exactly: $0) })
     }
 }

@@ -1,4 +1,5 @@
 import API
+import APITypes
 import Base
 import OperatingSystem
 
@@ -22,8 +23,24 @@ struct BatchTable: Codable, Sendable, Equatable {
     var isPartial: Bool?
     /// The settings of the batches whose answers a retry has kept.
     var earlierSettings: [RunSettings]?
+    /// The files that the rows came from. Releases before 0.5.0 recorded neither these nor the version.
+    var files: [SourceFile]?
+    /// The version of the program that made the batch.
+    var version: String?
+    var chain: QuestionChain?
+    var filter: RowFilter?
+
+    struct SourceFile: Codable, Sendable, Equatable {
+        var name: String
+        var rows = 0
+    }
 
     static let maxCellTypesBytes = 32 << 10
+
+    /// How many columns came from the user's files.
+    var ownColumnCount: Int { min(chain?.ownColumnCount ?? .max, header.count) }
+    /// Whether none of their cells was a formula.
+    var hasOnlyText: Bool { chain?.hasOnlyText ?? (isFromWorkbook || isFromRecords == true) }
 
     /// The indices of the columns that the prompts name, in their order.
     var promptColumns: [Int] {
@@ -74,6 +91,8 @@ struct TablePage: Codable, Sendable {
     var rows: [TableRow]
     /// The position of the next page; nil for the last.
     var next: Int?
+    /// Set if pages were passed over for a `RowSearch`.
+    var passed: RowSearch.Passed?
 
     /// The largest header, task and metadata, with room for JSON's escapes. A manifest that has them can still be read.
     private static let maxDescriptionBytes = 768 << 10
@@ -81,12 +100,25 @@ struct TablePage: Codable, Sendable {
 
     /// Whether it is safe to use. Another node may send anything.
     var isValid: Bool {
-        let descriptionBytes = (JSONCoding.encode(table)?.count ?? 0) + (JSONCoding.encode(metadata)?.count ?? 0)
-        return !rows.isEmpty && descriptionBytes <= Self.maxDescriptionBytes && table.header.count <= RecordReader.maxColumns
-            && table.task.columns.count <= TableTask.maxColumns && table.subheaders?.count ?? 0 <= TableLayout.maxDataRow
-            && table.task.choices.count <= TableTask.maxChoices
+        let counts = [passed?.rows, passed?.matches, table.chain?.ownColumnCount, table.rowCount].compactMap(\.self)
+        return !rows.isEmpty && Self.canDescribe(table, metadata) && table.task.columns.count <= TableTask.maxColumns
+            && table.subheaders?.count ?? 0 <= TableLayout.maxDataRow && table.task.choices.count <= TableTask.maxChoices
+            && counts.allSatisfy((0...Int(Int32.max)).contains)
             && fields.values.allSatisfy { $0.isEmpty || $0.isLine(maximumBytes: Self.maxFieldBytes) }
     }
+
+    static func canDescribe(_ table: BatchTable, _ metadata: [String: String]?) -> Bool {
+        let bytes = (JSONCoding.encode(table)?.count ?? 0) + (JSONCoding.encode(metadata)?.count ?? 0)
+        return bytes <= maxDescriptionBytes && table.header.count <= RecordReader.maxColumns
+    }
+}
+
+/// Where the rows of a new batch come from.
+protocol TableSource {
+    /// The next rows, perhaps none, each with the answer that it keeps; nil at the end.
+    func next() async throws(APIError) -> [TableRow]?
+    /// Adds what is known only once the rows have been read.
+    func complete(_ table: inout BatchTable) async throws(APIError)
 }
 
 /// Writes the two files of a table's batch: its rows, and a request for each row that needs an answer.
@@ -95,7 +127,7 @@ struct TableWriter {
     private let system: PromptTemplate?
     private let instruction: String
     private let commonFields: WireValue
-    private let usedColumns: Set<Int>
+    private(set) var census: RowCensus
     private let maxLineBytes: Int
     /// What has not been taken yet.
     var rows: [UInt8] = []
@@ -105,14 +137,15 @@ struct TableWriter {
 
     init(_ table: BatchTable, maxLineBytes: Int) throws(TableError) {
         let columns = TableColumns(header: table.header)
-        let text = table.task.prompt ?? (table.header.count == 1 ? "{\(columns.names[0])}" : "")
+        let text = table.task.prompt ?? (table.ownColumnCount == 1 ? "{\(columns.names[0])}" : "")
         prompt = try PromptTemplate(text, columns)
         system = try table.task.system.map { (text) throws(TableError) in try PromptTemplate(text, columns) }
-        usedColumns = Set(prompt.columns + (system?.columns ?? []))
+        let usedColumns = prompt.columns + (system?.columns ?? [])
         guard !text.isEmpty, !usedColumns.isEmpty else {
             throw TableError(
                 "no_column", "the prompt names no column, so all rows would ask the same: use some of \(columns.list)")
         }
+        census = RowCensus(table)
         instruction = table.task.instruction
         commonFields = table.task.commonFields
         self.maxLineBytes = maxLineBytes
@@ -122,17 +155,24 @@ struct TableWriter {
     mutating func add(_ cells: [String], answer: TableAnswer? = nil, origin: AnswerOrigin? = nil) {
         rowCount += 1
         var row = TableRow(cells: cells, answer: answer, origin: origin)
-        if answer == nil { ask(&row) }
+        let verdict = census.add(cells)
+        if answer == nil {
+            switch verdict {
+            case .asked: ask(&row)
+            // A model would invent an answer.
+            case .empty: row.answer = TableAnswer(error: "not asked: the prompt's cells are empty")
+            case .excluded: row.answer = TableAnswer(error: "not asked: left out by \(census.filter?.column ?? "")")
+            }
+        }
         rows += JSONCoding.encode(row) ?? []
         rows.append(10)
     }
 
     private mutating func ask(_ row: inout TableRow) {
-        let cells = row.cells
-        // A model would invent an answer.
-        guard usedColumns.contains(where: { $0 < cells.count && !cells[$0].isBlank }) else {
-            row.answer = TableAnswer(error: "not asked: the prompt's cells are empty")
-            return
+        var cells = row.cells
+        for column in census.columns where column.index < cells.count {
+            let isPlaceholder = cells[column.index].isEmptyCell && !cells[column.index].isBlank
+            if isPlaceholder { cells[column.index] = "" }
         }
         guard let line = request(for: cells) else {
             row.answer = TableAnswer(error: "not asked: the prompt is too long")

@@ -25,6 +25,22 @@ struct PromptTemplate {
         pieces(of: text).compactMap(\.name).filter { !$0.isBlank && !$0.drop(while: \.isWhitespace).hasPrefix("\"") }
     }
 
+    /// The text with other names for some columns.
+    ///
+    /// - Parameter names: the new ones, by the `TableColumns.key` of the old.
+    static func renaming(_ names: [String: String], in text: String) -> String {
+        var result: [UInt8] = []
+        var rest = Array(text.utf8)[...]
+        while !rest.isEmpty {
+            let found = placeholder(at: rest)
+            let length = found?.length ?? (rest.starts(with: #"\{"#.utf8) ? 2 : 1)
+            let newName = found.flatMap { names[TableColumns.key(String(decoding: $0.name, as: UTF8.self))] }
+            result += newName.map { Array("{\($0)}".utf8)[...] } ?? rest.prefix(length)
+            rest = rest.dropFirst(length)
+        }
+        return String(decoding: result, as: UTF8.self)
+    }
+
     /// The indices of the columns that it names.
     var columns: [Int] { parts.compactMap { if case .cell(let index) = $0 { index } else { nil } } }
 

@@ -24,9 +24,11 @@ struct ResultCSV {
         // A spreadsheet may be set to split at several separators.
         let allSeparators = TableFormat.common.compactMap(\.separator)
         let formulas = FormulaGuard(separator: separator)
-        let isText = table.isFromWorkbook || table.isFromRecords == true
-        let ownFields = own.map { Self.field(isText ? formulas.asText($0) : $0, quotedFor: [separator]) }
-        let newFields = new.map { Self.field(formulas.asText($0), quotedFor: allSeparators) }
+        let ownFields = own.prefix(table.ownColumnCount).map {
+            Self.field(table.hasOnlyText ? formulas.asText($0) : $0, quotedFor: [separator])
+        }
+        let answers = Array(own.dropFirst(table.ownColumnCount)) + new
+        let newFields = answers.map { Self.field(formulas.asText($0), quotedFor: allSeparators) }
         return Array((ownFields + newFields).joined(separator: [separator])) + [13, 10]
     }
 

@@ -6,6 +6,8 @@ struct TableAnswer: Codable, Sendable, Equatable {
     var values: [String] = []
     /// Why the values are missing or incomplete; nil if they are neither.
     var error: String?
+    /// True if the batch was cancelled or has expired before the row's turn.
+    var wasNotRun: Bool?
 
     static let unfinished = TableAnswer(error: "not finished yet")
     private static let maxErrorCharacters = 1000
@@ -24,7 +26,9 @@ extension TableTask {
 
     func answer(inResult result: WireValue?) -> TableAnswer {
         guard let status = result?["response"]?["status_code"]?.integer, let body = result?["response"]?["body"] else {
-            return TableAnswer(error: result?["error"]?["message"]?.text ?? "the result cannot be read")
+            var answer = TableAnswer(error: result?["error"]?["message"]?.text ?? "the result cannot be read")
+            if ["batch_cancelled", "batch_expired"].contains(result?["error"]?["code"]?.text) { answer.wasNotRun = true }
+            return answer
         }
         guard status < 300, body["error"]?.isNull ?? true else {
             let message = body["error"]?["message"]?.text ?? body["error"]?.text ?? body["message"]?.text ?? body.text

@@ -12,55 +12,46 @@ import Transport
 
 /// Making a batch of a table: from an upload, or from the rows of an earlier batch.
 extension BatchesCapability {
-    /// Returns the next rows, each with the answer that it keeps; nil at the end.
-    private typealias RowSource = () async throws(APIError) -> [TableRow]?
-
     /// - Parameter options: the request's member `table`.
-    func createBatch(ofTable options: WireValue, _ request: CreateBatchRequest, _ terms: RequestTerms, _ call: HTTPCall)
-        async throws(APIError)
+    func createBatch(ofTable options: WireValue, _ request: CreateBatchRequest, _ call: HTTPCall) async throws(APIError)
         -> BatchJob
     {
+        let ids = try UploadedTable.ids(request.file, options, self)
+        var terms = try api.terms(of: call)
+        var files: [(id: StoredObjectID, metadata: WireValue)] = []
+        for id in ids { files.append((id, try await takeLabel(of: id, into: &terms, call))) }
         let task = try TableTask(options)
         let selection = try RowSelection(options)
-        var upload = try await TableUpload(request.file, options: options, names: task.namedColumns, self, call)
-        var table = try await upload.table(for: task)
+        let upload = try await UploadedTable(files, options: options, names: task.namedColumns, self, call)
+        try await upload.checkForBatch()
+        var table = upload.table(for: task)
+        try table.ask(task, where: try RowFilter(options))
         table.isFromWorkbook = options["from_workbook"]?.truth ?? false
         table.cellTypes = try options.optionalText("cell_types")
         guard JSONCoding.encode(table.cellTypes)?.count ?? 0 <= BatchTable.maxCellTypesBytes else {
             throw .invalidTableField("cell_types", "a string of at most \(BatchTable.maxCellTypesBytes) bytes")
         }
-        return try await createBatch(of: table, selection, try manifest(of: request, terms, call), terms, call) {
-            () async throws(APIError) in try await upload.next()?.map { TableRow(cells: $0) }
-        }
+        return try await createBatch(
+            of: table, selection, try manifest(of: request, terms, call), terms, call, source: upload)
     }
 
-    /// Asks a new question about the rows of an earlier batch, which keep their label.
-    func createBatch(ofTable options: WireValue, in earlier: StoredObjectID, _ request: CreateBatchRequest, _ call: HTTPCall)
+    /// Asks a new question about the rows of an earlier batch, which keep their answers and their label.
+    func createBatch(ofTable options: WireValue, in id: StoredObjectID, _ request: CreateBatchRequest, _ call: HTTPCall)
         async throws(APIError) -> BatchJob
     {
         var terms = try api.terms(of: call)
-        let first = try await tablePage(of: earlier, at: 0, call)
-        terms.narrow(by: RequestConditions.label(in: first.fields))
-        try api.checkMove(of: "the table", terms.conditions.label, from: earlier.storingNode.site, to: meshState.me.site)
-        var table = first.table
-        table.task = try TableTask(options)
-        table.earlierSettings = nil
-        var manifest = try manifest(of: request, terms, call)
-        manifest.metadata = request.metadata ?? first.metadata
-        let rows = storedRows(of: earlier, call) { TableRow(cells: $0.cells) }
-        return try await createBatch(of: table, try RowSelection(options), manifest, terms, call, source: rows)
-    }
-
-    private func storedRows(of batch: StoredObjectID, _ call: HTTPCall, as change: @escaping (TableRow) -> TableRow)
-        -> RowSource
-    {
-        var position: Int? = 0
-        return { () async throws(APIError) in
-            guard let from = position else { return nil }
-            let page = try await self.tablePage(of: batch, at: from, call)
-            position = page.next
-            return page.rows.map(change)
+        let earlier = try await EarlierTable(id, self, call)
+        terms.narrow(by: RequestConditions.label(in: earlier.first.fields))
+        try api.checkMove(of: "the table", terms.conditions.label, from: id.storingNode.site, to: meshState.me.site)
+        guard options["more_file_ids"]?.items?.isEmpty ?? true else {
+            throw .invalidTableField("more_file_ids", "no files in a new question about a batch")
         }
+        var table = earlier.table
+        try table.ask(try TableTask(options), where: try RowFilter(options))
+        try earlier.checkHasEnded(for: table)
+        var manifest = try manifest(of: request, terms, call)
+        manifest.metadata = request.metadata ?? earlier.first.metadata
+        return try await createBatch(of: table, try RowSelection(options), manifest, terms, call, source: earlier)
     }
 
     /// `POST /v1/batches/{id}/retry`.
@@ -79,14 +70,16 @@ extension BatchesCapability {
         if !body.isEmpty { try table.task.change(by: try CreateBatchRequest.object(body)) }
         var manifest = try manifest(of: CreateBatchRequest(.chat, in: StoredObjectID(.file, at: meshState.me)), terms, call)
         manifest.metadata = first.metadata
-        let rows = storedRows(of: try batchID(inPathOf: call), call) { $0.forRetry(settingsIndex: settingsIndex) }
+        let rows = RetriedTable(settingsIndex: settingsIndex) { (position) async throws(APIError) in
+            try await self.tablePage(at: position, call)
+        }
         let job = try await createBatch(of: table, RowSelection(), manifest, terms, call, source: rows)
         await call.json(JSONWriter.text(job.write))
     }
 
     private func createBatch(
         of table: BatchTable, _ wanted: RowSelection, _ manifest: BatchManifest, _ terms: RequestTerms, _ call: HTTPCall,
-        source: RowSource
+        source: some TableSource
     )
         async throws(APIError) -> BatchJob
     {
@@ -106,12 +99,18 @@ extension BatchesCapability {
                     writer = try await self.write(source, &selection, by: writer, to: (rows, input), call)
                 }
             }
+            var written = table
+            try await source.complete(&written)
+            if selection.leavesRowsOut { written.isPartial = true }
+            written.file = "\(StoredObjectID(.file, at: meshState.me))"
+            written.rowCount = writer.rowCount
+            written.version = Version.text
+            guard TablePage.canDescribe(written, manifest.metadata) else {
+                throw BatchTable.chainTooLong("the table's headings and questions are too long to be stored together")
+            }
             var complete = manifest
             complete.requests = writer.requestCount
-            complete.table = table
-            if selection.leavesRowsOut { complete.table?.isPartial = true }
-            complete.table?.file = "\(StoredObjectID(.file, at: meshState.me))"
-            complete.table?.rowCount = writer.rowCount
+            complete.table = written
             let job = try await createBatch(complete, manager) { (manifest) throws(APIError) in
                 do throws(StorageError) {
                     try await manager.store.create(manifest, of: "\(inputID)", table: "\(rowsID)")
@@ -137,13 +136,13 @@ extension BatchesCapability {
 
     /// Writes all rows and their requests, and returns the writer with their numbers.
     private func write(
-        _ source: RowSource, _ selection: inout RowSelection, by first: TableWriter,
+        _ source: some TableSource, _ selection: inout RowSelection, by first: TableWriter,
         to files: (rows: StoredFile, input: StoredFile), _ call: HTTPCall
     ) async throws(APIError) -> TableWriter {
         let manager = try requireManager()
         var writer = first
         var inputBytes = 0
-        while selection.needsMoreRows, let rows = try await source() {
+        while selection.needsMoreRows, let rows = try await source.next() {
             var rest = selection.select(from: rows)[...]
             while !rest.isEmpty {
                 await offLoop(.parsing(Self.chunkBytes)) {
@@ -166,10 +165,7 @@ extension BatchesCapability {
             }
         }
         try selection.checkAllWereFound()
-        guard writer.requestCount > 0 else {
-            throw APIError(
-                400, code: "no_rows_to_run", "no row needs an answer: each has one, or its prompt's cells are empty")
-        }
+        guard writer.requestCount > 0 else { throw APIError(400, code: "no_rows_to_run", writer.census.whyNoRowIsAsked) }
         return writer
     }
 
@@ -180,4 +176,25 @@ extension BatchesCapability {
             throw APIError(400, code: error.code, parameter: "table.parameters", error.message)
         }
     }
+}
+
+/// The rows of a batch, of which only those with a good answer keep it.
+private final class RetriedTable: TableSource {
+    private let settingsIndex: Int?
+    private let read: (Int) async throws(APIError) -> TablePage
+    private var position: Int? = 0
+
+    init(settingsIndex: Int?, read: @escaping (Int) async throws(APIError) -> TablePage) {
+        self.settingsIndex = settingsIndex
+        self.read = read
+    }
+
+    func next() async throws(APIError) -> [TableRow]? {
+        guard let from = position else { return nil }
+        let page = try await read(from)
+        position = page.next
+        return page.rows.map { $0.forRetry(settingsIndex: settingsIndex) }
+    }
+
+    func complete(_: inout BatchTable) {}
 }

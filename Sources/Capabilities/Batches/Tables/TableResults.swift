@@ -12,6 +12,14 @@ struct TableResults {
         var fileIndex: Int32 = 0
     }
 
+    /// What a page of a batch that has ended holds.
+    private struct PageDigest {
+        let groupSizes: [RowGroup: Int]
+        let next: Int
+    }
+
+    /// With this many counts in all digests, no more are kept. Searches then read the further pages.
+    private static let maxDigestCounts = 100_000
     /// A page ends after this many bytes of rows, or of results.
     private static let pageRowBytes = 128 << 10
     private static let pageResultBytes = 1 << 20
@@ -21,6 +29,9 @@ struct TableResults {
     private var locations: [Location]
     /// The result files, as far as they have been read.
     private var scanned: [FilePart] = []
+    /// By the page's position. The last page has none, so that a search always ends at a page.
+    private var digests: [Int: PageDigest] = [:]
+    private var digestCounts = 0
 
     init(batch: String, lineCount: Int) {
         self.batch = batch
@@ -69,6 +80,29 @@ struct TableResults {
             next += line.count + 1
         }
         return (rows, next < file.bytes && !rows.isEmpty ? next : nil)
+    }
+
+    /// Notes what a page holds. Its batch must have ended.
+    mutating func digest(_ rows: [TableRow], at position: Int, next: Int, of table: BatchTable) {
+        guard digests[position] == nil, digestCounts < Self.maxDigestCounts else { return }
+        let census = RowCensus(table)
+        let groups = rows.flatMap { RowGroup.groups(of: $0, census, choices: table.task.choices) }
+        let sizes = Dictionary(groups.map { ($0, 1) }, uniquingKeysWith: +)
+        digests[position] = PageDigest(groupSizes: sizes, next: next)
+        digestCounts += sizes.count
+    }
+
+    /// Moves a position past the pages that are known to have no row which a search wants.
+    func pass(from position: inout Int, for search: RowSearch) -> RowSearch.Passed {
+        var passed = RowSearch.Passed()
+        while let digest = digests[position] {
+            let matches = digest.groupSizes[search.group] ?? 0
+            guard passed.matches + matches <= search.skip else { break }
+            passed.rows += digest.groupSizes[.all] ?? 0
+            passed.matches += matches
+            position = digest.next
+        }
+        return passed
     }
 
     private func wholeLines(of file: FilePart, from offset: Int) throws(StorageError) -> ArraySlice<UInt8> {

@@ -7,38 +7,25 @@ import Routing
 import Storage
 import Transport
 
-/// Reading a table before it is a batch, and reading it back with its answers.
+/// Reading a table back with its answers.
 extension BatchesCapability {
-    private static let previewRows = 5
     private static let maxPreviewRows = 100
-    private static let maxPreviewCharacters = 2000
     /// A preview has answers and the prompt's cells whole, until its rows have this size.
     private static let maxWholePreviewBytes = 2 << 20
 
     func registerTables(in registry: inout Registry) {
-        registry.route(
-            "tablePreview", .post, "/v1/tables/preview", role: .user, handler: previewTable,
-            .init(
-                .storedData, "Check an uploaded table, and get its columns and first rows",
-                text: "A column's `name` is what a prompt writes in braces. `bytes` is the size of all its cells. "
-                    + "`notes` say how the file was read. "
-                    + "Each of `questions` is a guess: set its `field` in `table` to the `value` of a choice. "
-                    + "A batch needs that for those that are `required`.",
-                body: .init(
-                    schema: ["input_file_id": .text, "table": .optional(.object(Schema.tablePreview))],
-                    example: #"{"input_file_id":"file-…"}"#),
-                response: [
-                    "format": .enumeration(TableFormat.self), "encoding": .enumeration(TextEncoding.self),
-                    "header_row": .integer, "row_count": .integer, "columns": [["name": .text, "bytes": .integer]],
-                    "rows": [[.text]], "quotes": .enumeration(QuoteStyle.self), "data_row": .integer, "notes": [.text],
-                    "questions": [Schema.readingQuestion],
-                ]))
+        registerTablePreview(in: &registry)
         registry.route(
             "batchTable", .get, "/v1/batches/{id}/table", role: .user, handler: sendTable,
             .init(
                 .storedData, "Download a batch's table, with the answers that it has so far",
                 query: [
                     .init(name: "preview", text: "only this many rows, as JSON", schema: .count(1...Self.maxPreviewRows)),
+                    .init(
+                        name: "rows",
+                        text: "with `preview`, only the rows behind a count of the summary: \(RowGroup.syntax). "
+                            + "N is an index in `empty_cells` or `counts`, and M one in `choices`", schema: .text),
+                    .init(name: "skip", text: "with `preview`, how many of those rows to pass over", schema: .integer),
                     .init(
                         name: "format", text: "`jsonl`: each row as an array of its unchanged cells",
                         schema: .word(["csv", "jsonl"])),
@@ -49,9 +36,10 @@ extension BatchesCapability {
                     .init(
                         type: "application/json",
                         schema: [
-                            "header": [.text], "new_header": [.text], "rows": [["cells": [.text], "new_cells": [.text]]],
+                            "header": [.text], "new_header": [.text],
+                            "rows": [["number": .integer, "cells": [.text], "new_cells": [.text]]],
                             "cell_types": .optional(.text),
-                            "names": [.text], "prompt_columns": [.integer],
+                            "names": [.text], "prompt_columns": [.integer], "own_columns": .integer, "has_more": .boolean,
                         ]),
                 ]))
         registry.route(
@@ -70,66 +58,17 @@ extension BatchesCapability {
                 response: .batch))
     }
 
-    /// `POST /v1/tables/preview`: reads the whole table, so that its mistakes show before a prompt is written.
-    private func previewTable(_ call: HTTPCall) async throws(APIError) {
-        let request = try CreateBatchRequest.object(try await call.body(limit: CreateBatchRequest.maxBytes))
-        guard let file = request["input_file_id"]?.text else {
-            throw .invalidParameter("input_file_id", "`input_file_id` takes the id of an uploaded file")
-        }
-        let options = request["table"] ?? .null
-        let prompts = [try options.optionalText("prompt"), try options.optionalText("system")].compactMap(\.self)
-        let wantedRows = try options.optionalInteger("first_rows", in: 1...Int(Int32.max)) ?? .max
-        var upload = try await TableUpload(file, options: options, names: prompts.flatMap(PromptTemplate.names), self, call)
-        let layout = upload.reader.layout
-        var first: [[String]] = []
-        var columnBytes = layout.header.map { _ in 0 }
-        while upload.reader.rowCount < wantedRows, let rows = try await upload.next() {
-            first += rows.prefix(Self.previewRows - first.count)
-            for row in rows { for (index, cell) in row.enumerated() { columnBytes[index] += cell.utf8.count } }
-        }
-        await call.json(
-            JSONWriter.object { root in
-                root.field("format", layout.format.rawValue)
-                root.field("encoding", upload.reader.encoding.rawValue)
-                root.field("header_row", layout.headerRow)
-                root.field("data_row", layout.dataRow)
-                root.field("quotes", layout.quotes.rawValue)
-                root.field("notes", upload.reader.notes)
-                root.objects("questions", upload.questions) { Self.write($1, to: &$0) }
-                root.field("row_count", upload.reader.rowCount)
-                root.objects("columns", Array(zip(TableColumns(header: layout.header).names, columnBytes))) {
-                    $0.field("name", $1.0)
-                    $0.field("bytes", $1.1)
-                }
-                root.array("rows") { list in
-                    for row in first { list.array { for cell in Self.shortened(row) { $0.value(cell) } } }
-                }
-            })
-    }
-
-    private static func write(_ question: ReadingQuestion, to object: inout JSONWriter) {
-        object.field("field", question.field)
-        object.field("text", question.text)
-        object.field("required", question.isRequired)
-        object.objects("choices", question.choices) {
-            $0.field("value", $1.value)
-            $0.field("text", $1.text)
-        }
-    }
-
-    private static func shortened(_ cells: [String]) -> [String] {
-        cells.map { $0.dropFirst(maxPreviewCharacters).isEmpty ? $0 : "\($0.prefix(maxPreviewCharacters))…" }
-    }
-
-    // MARK: Results
-
     /// The page at `position` of the batch that the path names, from the node that stores it.
     func tablePage(at position: Int, _ call: HTTPCall) async throws(APIError) -> TablePage {
         try await tablePage(of: try batchID(inPathOf: call), at: position, call)
     }
 
-    func tablePage(of batch: StoredObjectID, at position: Int, _ call: HTTPCall) async throws(APIError) -> TablePage {
-        let response = try await api.ask(.table, batch, arguments: ["from": "\(position)"], call)
+    func tablePage(of batch: StoredObjectID, at position: Int, for search: RowSearch? = nil, _ call: HTTPCall)
+        async throws(APIError) -> TablePage
+    {
+        var arguments = search?.arguments ?? [:]
+        arguments["from"] = "\(position)"
+        let response = try await api.ask(.table, batch, arguments: arguments, call)
         guard response.status == 200 else { throw Self.remoteError(response, try? WireJSON.parse(response.body)) }
         let page = await offLoop(.parsing(4 * response.body.count)) { JSONCoding.decode(TablePage.self, response.body) }
         guard let page, page.isValid, page.next ?? .max > position else { throw Self.remoteError(response, nil) }
@@ -149,7 +88,8 @@ extension BatchesCapability {
             return .refusal(400, "bad_question", "invalid position in `from`")
         }
         do throws(StorageError) {
-            if let page = try await store.encodedTablePage(of: job.manifest, from: position) {
+            let search = RowSearch(arguments: query.arguments)
+            if let page = try await store.encodedTablePage(of: job.manifest, from: position, for: search) {
                 return MeshResponse(200, "application/json", page)
             }
         } catch {
@@ -165,8 +105,7 @@ extension BatchesCapability {
     private func sendSummary(_ call: HTTPCall) async throws(APIError) {
         let batch = try await fetchMetadata(of: try batchID(inPathOf: call), call)
         var page = try await tablePage(at: 0, call)
-        var summary = TableSummary(
-            page.table, hasEnded: BatchStatus(rawValue: batch["status"]?.text ?? "")?.isFinal ?? false)
+        var summary = TableSummary(page.table, of: batch)
         while summary.hasEnded {
             await offLoop(.parsing(Self.chunkBytes)) { [rows = page.rows] in for row in rows { summary.add(row) } }
             guard let next = page.next else { break }
@@ -214,36 +153,84 @@ extension BatchesCapability {
         guard let count = Int(text), (1...Self.maxPreviewRows).contains(count) else {
             throw .invalidParameter("preview", "`preview` takes a number from 1 to \(Self.maxPreviewRows)")
         }
-        var page = try await tablePage(at: 0, call)
-        let table = page.table
-        var rows: [(cells: [String], newCells: [String])] = []
-        let promptColumns = table.promptColumns
-        var bytes = 0
-        while true {
-            for row in page.rows.prefix(count - rows.count) {
-                let isWhole = bytes < Self.maxWholePreviewBytes
-                let cells = table.cells(of: row)
-                let newCells = table.newCells(of: row)
-                var shown = Self.shortened(cells)
-                for index in promptColumns where isWhole { shown[index] = cells[index] }
-                rows.append((shown, isWhole ? newCells : Self.shortened(newCells)))
-                bytes += (shown + newCells).reduce(0) { $0 + $1.utf8.count }
-            }
-            guard rows.count < count, let next = page.next else { break }
-            page = try await tablePage(at: next, call)
+        let group = call.exchange.query("rows") ?? "all"
+        guard let skip = Int(call.exchange.query("skip") ?? "0"), skip >= 0 else {
+            throw .invalidParameter("skip", "`skip` takes a number from 0")
         }
+        guard let search = RowSearch(group: group, skip: skip) else {
+            throw .invalidParameter("rows", "`rows` takes \(RowGroup.syntax), not \(group.excerpt)")
+        }
+        // One row more shows whether there is a further page.
+        let (table, found) = try await findRows(count + 1, search, call)
         await call.json(
             JSONWriter.object { root in
                 if let cellTypes = table.cellTypes { root.field("cell_types", cellTypes) }
                 root.field("header", table.header)
                 root.field("new_header", table.newHeader)
                 root.field("names", TableColumns(header: table.header).names)
-                root.array("prompt_columns") { for index in promptColumns { $0.value(index) } }
-                root.objects("rows", rows) {
+                root.array("prompt_columns") { for index in table.promptColumns { $0.value(index) } }
+                root.field("own_columns", table.ownColumnCount)
+                root.field("has_more", found.count > count)
+                root.objects("rows", Array(found.prefix(count))) {
+                    $0.field("number", $1.number)
                     $0.field("cells", $1.cells)
                     $0.field("new_cells", $1.newCells)
                 }
             })
+    }
+
+    private struct ShownRow {
+        let number: Int
+        let cells: [String]
+        let newCells: [String]
+
+        /// - Parameter isWhole: whether its answers and the cells of `promptColumns` keep their length.
+        init(_ row: TableRow, number: Int, of table: BatchTable, promptColumns: [Int], isWhole: Bool) {
+            let own = table.cells(of: row)
+            var shown = TablePreview.shortened(own)
+            for index in promptColumns where isWhole { shown[index] = own[index] }
+            self.number = number
+            cells = shown
+            newCells = isWhole ? table.newCells(of: row) : TablePreview.shortened(table.newCells(of: row))
+        }
+
+        var bytes: Int { (cells + newCells).reduce(0) { $0 + $1.utf8.count } }
+    }
+
+    private func findRows(_ count: Int, _ wanted: RowSearch, _ call: HTTPCall) async throws(APIError) -> (
+        BatchTable, [ShownRow]
+    ) {
+        let batch = try batchID(inPathOf: call)
+        var search = wanted
+        var page = try await tablePage(of: batch, at: 0, for: search, call)
+        let table = page.table
+        let census = RowCensus(table)
+        let promptColumns = census.columns.map(\.index)
+        var found: [ShownRow] = []
+        var number = 0
+        var bytes = 0
+        while true {
+            number += page.passed?.rows ?? 0
+            search.skip = max(0, search.skip - (page.passed?.matches ?? 0))
+            await offLoop(.parsing(Self.chunkBytes)) { [rows = page.rows] in
+                for row in rows where found.count < count {
+                    number += 1
+                    guard RowGroup.groups(of: row, census, choices: table.task.choices).contains(search.group) else {
+                        continue
+                    }
+                    guard search.skip == 0 else {
+                        search.skip -= 1
+                        continue
+                    }
+                    let isWhole = bytes < Self.maxWholePreviewBytes
+                    let shown = ShownRow(row, number: number, of: table, promptColumns: promptColumns, isWhole: isWhole)
+                    found.append(shown)
+                    bytes += shown.bytes
+                }
+            }
+            guard found.count < count, let next = page.next else { return (table, found) }
+            page = try await tablePage(of: batch, at: next, for: search, call)
+        }
     }
 }
 
@@ -252,24 +239,16 @@ extension Schema {
         ("format", .optional(.enumeration(TableFormat.self))), ("header_row", .optional(.integer)),
         ("data_row", .optional(.integer)), ("encoding", .optional(.enumeration(TextEncoding.self))),
         ("quotes", .optional(.enumeration(QuoteStyle.self))),
+        ("repeated_headings", .optional(.enumeration(RepeatedHeadingsRule.self))), ("more_file_ids", .optional([.text])),
     ]
 
-    /// With these, a preview reads a file as the batch will, and only as far.
-    fileprivate static let tablePreview: [(String, Schema)] =
-        tableLayout + [
-            ("model", .optional(.text)), ("prompt", .optional(.text)), ("system", .optional(.text)),
-            ("first_rows", .optional(.integer)),
-        ]
-
-    fileprivate static let readingQuestion: Schema = [
-        "field": .text, "text": .text, "required": .boolean, "choices": [["value": .text, "text": .text]],
-    ]
+    static let rowFilter: Schema = ["column": .text, "values": [.text]]
 
     static let table = Schema.object(
         [
             ("model", .text), ("prompt", .optional(.text)), ("system", .optional(.text)), ("choices", .optional([.text])),
             ("columns", .optional([.text])), ("parameters", .optional(.object([]))), ("first_rows", .optional(.integer)),
             ("from_workbook", .optional(.boolean)), ("cell_types", .optional(.text)),
-            ("row_numbers", .optional([.integer])),
+            ("row_numbers", .optional([.integer])), ("where", .optional(.rowFilter)),
         ] + tableLayout)
 }

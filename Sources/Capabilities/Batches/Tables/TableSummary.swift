@@ -20,29 +20,41 @@ struct TableSummary {
     let table: BatchTable
     /// Rows are counted only after the end, so that asking about a running batch stays cheap.
     let hasEnded: Bool
-    private(set) var answered = 0
-    private(set) var notAsked = 0
-    private(set) var unanswered = 0
+    private(set) var census: RowCensus
     private(set) var sources: [Source] = []
-    /// For each value of an answer, the rows with each of the task's choices. Empty without choices.
-    private(set) var counts: [[Int]] = []
+    /// The answered rows, by the defaults that the node added to them; nil where those were not recorded.
+    private(set) var addedDefaults: [String?: Int] = [:]
+    private var groupSizes: [RowGroup: Int] = [:]
 
-    init(_ table: BatchTable, hasEnded: Bool) {
+    /// - Parameter batch: the batch's object.
+    init(_ table: BatchTable, of batch: WireValue) {
         self.table = table
-        self.hasEnded = hasEnded
-        guard hasEnded, !table.task.choices.isEmpty else { return }
-        counts = table.task.valueNames.map { _ in table.task.choices.map { _ in 0 } }
+        hasEnded = BatchStatus(rawValue: batch["status"]?.text ?? "")?.isFinal ?? false
+        census = RowCensus(table)
+    }
+
+    func count(_ outcome: RowGroup.Outcome) -> Int { groupSizes[.outcome(outcome)] ?? 0 }
+
+    /// The rows that were sent, also by the batches whose answers a retry has kept.
+    var sent: Int { count(.answered) + count(.failed) }
+
+    /// For each value of an answer, the rows with each of the task's choices. Empty without choices.
+    var counts: [[Int]] {
+        guard hasEnded, !table.task.choices.isEmpty else { return [] }
+        return table.task.valueNames.indices.map { column in
+            table.task.choices.indices.map { groupSizes[.choice(column: column, choice: $0)] ?? 0 }
+        }
     }
 
     mutating func add(_ row: TableRow) {
-        guard let answer = row.answer, answer.error == nil else {
-            if row.line == nil { notAsked += 1 } else { unanswered += 1 }
-            return
-        }
-        answered += 1
-        for (column, value) in zip(counts.indices, answer.values) {
-            if let choice = table.task.choices.firstIndex(of: value) { counts[column][choice] += 1 }
-        }
+        guard hasEnded else { return }
+        census.add(row.cells)
+        let groups = RowGroup.groups(of: row, census, choices: table.task.choices)
+        for group in groups { groupSizes[group, default: 0] += 1 }
+        guard groups.contains(.outcome(.answered)) else { return }
+        let defaults = row.origin?.defaults
+        let hasRoom = addedDefaults[defaults] != nil || addedDefaults.count < Self.maxSources
+        addedDefaults[hasRoom ? defaults : nil, default: 0] += 1
         let index = indexOfSource(of: row)
         sources[index].rows += 1
         guard let time = row.origin?.time else { return }
@@ -71,9 +83,15 @@ struct TableSummary {
             root.field("system", table.task.system)
             root.field("choices", table.task.choices)
             root.field("columns", table.task.columns)
-            root.field("answered", hasEnded ? answered : nil)
-            root.field("unanswered", hasEnded ? unanswered : nil)
-            root.field("not_asked", hasEnded ? notAsked : nil)
+            for outcome in RowGroup.Outcome.allCases { root.field(outcome.rawValue, hasEnded ? count(outcome) : nil) }
+            root.field("unanswered", hasEnded ? count(.failed) + count(.unfinished) : nil)
+            if hasEnded { census.writeEmptyCells(to: &root) }
+            if let filter = table.filter {
+                root.object("where") {
+                    $0.field("column", filter.column)
+                    $0.field("values", filter.values)
+                }
+            }
             root.objects("counts", Array(zip(table.newHeader, counts))) { item, column in
                 item.field("column", column.0)
                 item.array("rows") { for count in column.1 { $0.value(count) } }
@@ -87,7 +105,7 @@ struct TableSummary {
                 item.field("first_at", source.firstTime.map { Int($0) })
                 item.field("last_at", source.lastTime.map { Int($0) })
             }
-            root.field("methods", MethodsText(summary: self, batch: batch).text)
+            root.field("methods", MethodsText(summary: self, batch: batch, headings: table.newHeader).text)
         }
     }
 
@@ -106,6 +124,8 @@ struct TableSummary {
     static let schema: Schema = [
         "model": .text, "parameters": .object([]), "prompt": .maybe(.text), "system": .maybe(.text), "choices": [.text],
         "columns": [.text], "answered": .maybe(.integer), "unanswered": .maybe(.integer), "not_asked": .maybe(.integer),
+        "failed": .maybe(.integer), "unfinished": .maybe(.integer), "excluded": .maybe(.integer),
+        "empty_cells": .optional(RowCensus.emptyCellsSchema), "where": .optional(.rowFilter),
         "counts": [["column": .text, "rows": [.integer]]], "sources": [sourceSchema], "methods": .text,
     ]
 }

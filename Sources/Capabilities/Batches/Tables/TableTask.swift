@@ -58,7 +58,7 @@ struct TableTask: Codable, Sendable, Equatable {
         parameters = String(decoding: merged.json, as: UTF8.self)
     }
 
-    private static func names(_ table: WireValue, _ field: String, atMost limit: Int) throws(APIError) -> [String] {
+    static func names(_ table: WireValue, _ field: String, atMost limit: Int) throws(APIError) -> [String] {
         guard let value = table[field], !value.isNull else { return [] }
         let names = (value.items ?? [.null]).map { $0.text ?? "" }
         guard names.count <= limit, names.allSatisfy({ !$0.isBlank && $0.count <= maxNameCharacters }),

@@ -9,27 +9,25 @@ struct TableUpload {
     private static let pieceBytes = 128 << 10
     /// A short record with named fields can become a wide row.
     private static let namedFieldsPieceBytes = 32 << 10
-    /// So many texts in braces are compared with the headings for typing errors.
-    private static let maxComparedNames = 100
     /// The layout is found in this many bytes.
     private static let sampleBytes = 512 << 10
 
-    private let bytes: Int
+    let name: String
+    let bytes: Int
     private let read: (Range<Int>) async throws(APIError) -> [UInt8]
     private(set) var reader: TableReader
     /// What the file and the options leave open.
     let questions: [ReadingQuestion]
-    private let names: [String]
     private var offset = 0
 
     /// - Parameters:
     ///   - options: the request's member `table`.
     ///   - names: the columns that the prompt names.
-    init(_ file: String, options: WireValue, names: [String], _ batches: BatchesCapability, _ call: HTTPCall)
-        async throws(APIError)
-    {
-        let id = try batches.fileID(file)
-        let metadata = try await batches.fetchMetadata(of: id, call)
+    ///   - metadata: the file's object.
+    init(
+        _ id: StoredObjectID, metadata: WireValue, options: WireValue, names: [String], isOneOfSeveral: Bool,
+        _ batches: BatchesCapability, _ call: HTTPCall
+    ) async throws(APIError) {
         let bytes = max(metadata["bytes"]?.integer ?? 0, 0)
         let manager = try batches.requireManager()
         guard bytes <= manager.files.limits.fileBytes else {
@@ -44,7 +42,11 @@ struct TableUpload {
 
         let start = try await read(0..<Self.sampleBytes)
         if let advice = ForeignFormat.advice(forStart: start) { throw APIError(TableError("unsupported_file", advice)) }
-        let known = try options.optionalCase("encoding", of: TextEncoding.self) ?? TextEncoding.utf16(ofStart: start)
+        let given = try options.optionalCase("encoding", of: TextEncoding.self, advice: "Save other files in UTF-8")
+        let utf16 = TextEncoding.utf16(ofStart: start)
+        // Among several files, an encoding of single bytes is meant for those that are not in Unicode.
+        let fallback = isOneOfSeveral && given?.highCharacters != nil ? given : nil
+        let known = fallback == nil ? given ?? utf16 : utf16
         var survey = EncodingSurvey()
         var decoder = TextDecoder(known ?? .utf8)
         for offset in stride(from: 0, to: bytes, by: Self.pieceBytes) {
@@ -55,7 +57,7 @@ struct TableUpload {
             }
         }
         do throws(TableError) {
-            let surveyed = try survey.finish(mustBeUTF8: known == .utf8)
+            let surveyed = try survey.finish(mustBeUTF8: known == .utf8, otherwise: fallback)
             reader = try await offLoop(.parsing(TableFormat.common.count * start.count)) {
                 [hints] () throws(TableError) in
                 try TableReader(
@@ -63,8 +65,8 @@ struct TableUpload {
                     maxRows: manager.settings.lines)
             }
         } catch { throw APIError(error) }
-        questions = [survey.question].compactMap(\.self) + reader.layout.questions
-        self.names = names
+        questions = [fallback == nil ? survey.question : nil].compactMap(\.self) + reader.layout.questions
+        name = hints.fileName
         self.bytes = bytes
         self.read = read
         guard reader.layout.format.hasNamedFields else { return }
@@ -79,28 +81,9 @@ struct TableUpload {
         hints.quotes = try options.optionalCase("quotes", of: QuoteStyle.self)
         hints.headerRow = try options.optionalInteger("header_row", in: 0...TableLayout.maxHeaderRow)
         hints.dataRow = try options.optionalInteger("data_row", in: 1...TableLayout.maxDataRow)
+        hints.repeatedHeadings = try options.optionalCase("repeated_headings", of: RepeatedHeadingsRule.self)
         hints.hasTask = options["model"] != nil
         return hints
-    }
-
-    /// The table for a new batch.
-    ///
-    /// - Throws: if the file is probably misread, or lacks a column that the prompt means.
-    func table(for task: TableTask) async throws(APIError) -> BatchTable {
-        if let question = questions.first(where: \.isRequired) { throw APIError(question.refusal) }
-        let layout = reader.layout
-        let columns = TableColumns(header: layout.header)
-        let unknown = names.filter { columns.index(of: $0) == nil }
-        let meant = await offLoop(.parsing(unknown.count * TableLayout.maxHeaderBytes)) {
-            unknown.prefix(Self.maxComparedNames).first {
-                TableColumns.isCertainName($0) || columns.hasHeading(resembling: $0)
-            }
-        }
-        if let meant { throw APIError(columns.error(for: meant, readAs: layout.format)) }
-        var table = BatchTable(file: "", task: task, format: layout.format.resultFormat, header: layout.header)
-        if !layout.subheaders.isEmpty { table.subheaders = layout.subheaders.map(\.cells) }
-        if layout.format.hasNamedFields { table.isFromRecords = true }
-        return table
     }
 
     /// The next rows, perhaps none; nil at the end.
@@ -121,13 +104,15 @@ struct TableUpload {
 
 extension WireValue {
     /// A member of `table` that may be absent. Its letter case does not matter.
-    fileprivate func optionalCase<Value: CaseIterable & RawRepresentable<String>>(_ field: String, of _: Value.Type)
+    fileprivate func optionalCase<Value: CaseIterable & RawRepresentable<String>>(
+        _ field: String, of _: Value.Type, advice: String? = nil
+    )
         throws(APIError) -> Value?
     {
         guard let name = try optionalText(field) else { return nil }
         guard let value = Value.allCases.first(where: { $0.rawValue.lowercased() == name.lowercased() }) else {
             let names = Value.allCases.map { $0.rawValue }.joined(separator: ", ")
-            throw .invalidTableField(field, "one of \(names), not \(name.excerpt)")
+            throw .invalidTableField(field, "one of \(names), not \(name.excerpt)" + (advice.map { ". \($0)" } ?? ""))
         }
         return value
     }

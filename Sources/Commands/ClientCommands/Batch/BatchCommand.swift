@@ -6,7 +6,7 @@ import Glibc
 import OperatingSystem
 import Transport
 
-/// `meshnode batch submit|ask|retry|status|list|watch|cancel`: manages batches through the OpenAI routes of any node.
+/// `meshnode batch submit|ask|retry|status|list|watch|cancel|delete`: manages batches through the OpenAI routes of any node.
 package enum BatchCommand {
     private static let path = "/v1/batches"
 
@@ -21,18 +21,32 @@ package enum BatchCommand {
     package static func submit(_ invocation: Invocation) throws(CommandFailure) {
         let metadata = try metadata(invocation.list(.batchMetadata))
         let table = try TableRequest.forSubmit(invocation)
+        guard table != nil || invocation.more.isEmpty else {
+            throw CommandFailure(
+                exitCode: 2, message: "batch submit: several files must be the parts of a table, which needs --model")
+        }
         let client = try NodeClient(invocation)
-        let upload = try BatchUpload(invocation.positional(CommandSpecification.batchInput) ?? "-", isTable: table != nil)
-        let uploaded = try client.upload(upload, to: "/v1/files", dataClasses: invocation.list(.dataClass) ?? [])
-        let file = try decode(File.self, uploaded)
+        let paths = [invocation.positional(CommandSpecification.batchInput) ?? "-"] + invocation.more
+        let uploads = try paths.map { (path) throws(CommandFailure) in try BatchUpload(path, isTable: table != nil) }
+        var files: [File] = []
         // A batch has its own copy of a table.
-        defer { if table != nil { _ = try? client.fetch("/v1/files/\(percentEncoded(file.id))", method: "DELETE") } }
-        let endpoint = invocation.text(.batchEndpoint) ?? file.endpoint ?? upload.url ?? "/v1/chat/completions"
+        defer {
+            for file in files where table != nil {
+                _ = try? client.fetch("/v1/files/\(percentEncoded(file.id))", method: "DELETE")
+            }
+        }
+        for upload in uploads {
+            let uploaded = try client.upload(upload, to: "/v1/files", dataClasses: invocation.list(.dataClass) ?? [])
+            files.append(try decode(File.self, uploaded))
+        }
+        let file = files[0]
+        let endpoint = invocation.text(.batchEndpoint) ?? file.endpoint ?? uploads[0].url ?? "/v1/chat/completions"
         var request = WireValue.members([
             "input_file_id": .string(file.id), "endpoint": .string(endpoint), "completion_window": .string("24h"),
         ])
         if let metadata { request = request.with("metadata", .dictionary(metadata.map { WirePair($0, .string($1)) })) }
-        if let table {
+        if var table {
+            if files.count > 1 { table = table.with("more_file_ids", .list(files.dropFirst().map { .string($0.id) })) }
             let review = TableReview(client: client, fileID: file.id, timeoutSeconds: tableTimeoutSeconds)
             request = request.with("table", try review.settle(table))
         }
@@ -55,6 +69,7 @@ package enum BatchCommand {
         if earlier.mesh?.table?.partial == true {
             Output.note("that batch has only some rows of its file; to ask all of them, submit the file")
         }
+        try TableReview(client: client, fileID: earlier.id, timeoutSeconds: tableTimeoutSeconds).describeQuestion(table)
         let request = WireValue.members([
             "input_file_id": .string(earlier.id), "endpoint": .string("/v1/chat/completions"),
             "completion_window": .string("24h"), "table": table,
@@ -130,6 +145,12 @@ package enum BatchCommand {
 
     package static func cancel(_ invocation: Invocation) throws(CommandFailure) {
         try show(try NodeClient(invocation).get(path(of: invocation) + "/cancel", method: "POST"), invocation)
+    }
+
+    package static func delete(_ invocation: Invocation) throws(CommandFailure) {
+        let body = try NodeClient(invocation).get(path(of: invocation), method: "DELETE")
+        if invocation.flag(.json) { return Output.writeLine(body) }
+        Output.write("deleted \(Quoting.cut(invocation.positional(CommandSpecification.batch) ?? "", scalars: 200))\n")
     }
 
     package static func watch(_ invocation: Invocation) throws(CommandFailure) {

@@ -1,5 +1,6 @@
 import Base
 import CommandLine
+import Configuration
 import OperatingSystem
 
 /// The member `table` of a request, made from a command's options.
@@ -16,7 +17,7 @@ enum TableRequest {
             "model": value(.tableModel, invocation), "parameters": parameters(invocation),
             "prompt": value(.prompt, invocation), "system": value(.systemPrompt, invocation),
             "choices": invocation.text(.choices).map(names), "columns": invocation.text(.columns).map(names),
-            "first_rows": value(.firstRows, invocation),
+            "first_rows": value(.firstRows, invocation), "where": try filter(invocation),
         ])
         for (field, option) in OptionSpecification.reading {
             if let value = value(option, invocation) { table = table.with(field, value) }
@@ -26,6 +27,16 @@ enum TableRequest {
 
     static func forRetry(_ invocation: Invocation) -> WireValue {
         object(["model": value(.tableModel, invocation), "parameters": parameters(invocation)])
+    }
+
+    private static func filter(_ invocation: Invocation) throws(CommandFailure) -> WireValue? {
+        guard let text = invocation.text(.rowFilter) else { return nil }
+        let parts = text.split(separator: "=", maxSplits: 1)
+        guard parts.count == 2 else {
+            throw CommandFailure(
+                exitCode: 2, message: "--where must be COLUMN=VALUE, such as answer=yes, not \(Quoting.excerpt(text))")
+        }
+        return .members(["column": .string(String(parts[0])), "values": names(String(parts[1]))])
     }
 
     private static func object(_ members: KeyValuePairs<String, WireValue?>) -> WireValue {

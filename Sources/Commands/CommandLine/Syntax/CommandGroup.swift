@@ -50,7 +50,7 @@ struct CommandGroup {
                 Row(
                     [
                         .batchSubmit, .batchStatus, .batchList, .batchWatch, .batchCancel, .batchFetch, .batchRetry,
-                        .batchAsk, .batchExport, .batchImport,
+                        .batchAsk, .batchDelete, .batchExport, .batchImport,
                     ],
                     "run a table or many requests wherever there is room"),
                 Row([.provenance, .verify], "show which site answered, and what it claimed to run"),

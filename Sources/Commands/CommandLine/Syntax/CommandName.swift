@@ -14,6 +14,7 @@ package enum CommandName: String, CaseIterable, Sendable {
     case batchFetch = "batch fetch"
     case batchRetry = "batch retry"
     case batchAsk = "batch ask"
+    case batchDelete = "batch delete"
     case batchExport = "batch export"
     case batchImport = "batch import"
     case provenance, verify, peers, check, doctor

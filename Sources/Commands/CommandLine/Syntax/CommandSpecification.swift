@@ -199,8 +199,9 @@ extension CommandSpecification {
             name: .batchSubmit, summary: "submit a table or a file of requests, to run wherever there is capacity",
             discussion:
                 "With --model, the file is a table, such as CSV or RIS, or a list of prompts; see docs/use/tables.md. Otherwise it has one "
-                + "request per line, in OpenAI's batch format; see docs/use/batches.md.",
-            positionals: [batchInput],
+                + "request per line, in OpenAI's batch format; see docs/use/batches.md. "
+                + "Several files are the parts of one table.",
+            positionals: [batchInput], lastRepeats: true,
             options: OptionSpecification.tableOptions + [.dataClass, .project, .batchEndpoint, .batchMetadata, .watch]
                 + clientOptions),
         CommandSpecification(
@@ -228,9 +229,14 @@ extension CommandSpecification {
         CommandSpecification(
             name: .batchAsk, summary: "ask a new question about the table of an earlier batch",
             discussion:
-                "Prints the id of a new batch. It keeps the rows and their data label, but no options.",
+                "Prints the id of a new batch. It keeps the rows, their answers and their data label, but no options. "
+                + "The first question's answer becomes the column answer_1, for --prompt and --where.",
             positionals: [batch],
             options: OptionSpecification.questionOptions + [.firstRows, .dataClass, .project, .watch] + clientOptions),
+        CommandSpecification(
+            name: .batchDelete, summary: "delete a batch that has ended, with its results",
+            discussion: "Later questions about its table have their own copy of the rows and answers.", positionals: [batch],
+            options: clientOptions),
         CommandSpecification(
             name: .batchExport, summary: "export a lost node's batches to a directory, for batch import",
             discussion:

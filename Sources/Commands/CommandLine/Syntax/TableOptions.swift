@@ -26,13 +26,18 @@ extension OptionSpecification {
     static let tableQuotes = OptionSpecification(
         name: "--quotes", value: .choice(["doubled", "backslash", "text"]), placeholder: "STYLE",
         summary: "how a quote within a cell is written (default: detected)")
+    static let repeatedHeadings = OptionSpecification(
+        name: "--repeated-headings", value: .choice(["skip", "data"]), placeholder: "RULE",
+        summary: "skip a row that repeats the headings, or read it as data (default: skip, but data with --format)")
+    package static let rowFilter = OptionSpecification(
+        name: "--where", value: .text, placeholder: "COLUMN=A,B", summary: "ask only the rows that have one of these values")
     package static let firstRows = OptionSpecification(
         name: "--first-rows", value: .integer(1...10_000_000), placeholder: "N", summary: "try only this many rows")
 
     /// How the file is read, each with the member of `table` that it sets.
     package static let reading: [(field: String, option: OptionSpecification)] = [
         ("format", tableFormat), ("encoding", tableEncoding), ("quotes", tableQuotes), ("header_row", headerRow),
-        ("data_row", dataRow),
+        ("data_row", dataRow), ("repeated_headings", repeatedHeadings),
     ]
 
     /// Each with the field of a chat request that it sets.
@@ -66,6 +71,6 @@ extension OptionSpecification {
         ),
     ]
 
-    static let questionOptions = [tableModel, prompt, systemPrompt, choices, columns] + sampling.map(\.option)
+    static let questionOptions = [tableModel, prompt, systemPrompt, choices, columns, rowFilter] + sampling.map(\.option)
     package static let tableOptions: [OptionSpecification] = questionOptions + reading.map(\.option) + [firstRows]
 }

@@ -50,6 +50,14 @@ package struct RequestDefaults: Sendable {
         return FilledFields(paths.joined(separator: ",")).map { (splices.inOrder + [BodySplice(end..<end, added)], $0) }
     }
 
+    /// The defaults that were filled into a chat completion, as a JSON object with their paths as names.
+    package func json(of filled: FilledFields) -> String {
+        let pairs = filled.paths.compactMap { path in
+            path.split(separator: ".").reduce(fields as WireValue?) { $0?[String($1)] }.map { WirePair(path, $0) }
+        }
+        return String(decoding: WireValue.dictionary(pairs).json, as: UTF8.self)
+    }
+
     /// The new value of a field; nil if the request's own stays.
     private static func fill(_ own: WireValue?, with value: WireValue, at path: String, _ paths: inout [String])
         -> WireValue?
