@@ -125,7 +125,8 @@ def test_each_dropped_file_is_taken_or_refused(user, tmp_path):
         tmp_path / "a.csv",
         tmp_path / "b.csv",
     )
-    user.sees("good.jsonl was accepted", "typo.jsonl was not accepted", "b.csv was not accepted", "Run all 1")
+    user.sees("typo.jsonl was not accepted", "a.csv + 1 more", "Run all 2")
+    user.sees("good.jsonl", within=".stacked")
 
 
 def test_the_label_applies_to_a_table(user, node, tmp_path):

@@ -73,7 +73,8 @@ def test_units_reach_the_model_and_come_back_as_formats(user, tmp_path):
     path = workbook(tmp_path / "units.xlsx", sheet, [code.replace('"', "&quot;") for code in codes])
     user.drop(path)
     assert cells(user)[1] == list(texts)
-    assert come_back(user, path, "{c0}")[1] == [*(example[:2] for example in examples), "2024", "No", "5 mg"]
+    first, *others = (example[:2] for example in examples)
+    assert come_back(user, path, "{c0}")[1] == [first, "5 mg", *others, "2024", "No"]
 
 
 def test_merged_cells_fill_their_rows(user, tmp_path):

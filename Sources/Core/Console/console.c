@@ -145,6 +145,12 @@ static const struct {
     {"user/chats.js", TEXT {
         #embed "Page/user/chats.js" suffix(, 0)
     }},
+    {"user/columns.js", TEXT {
+        #embed "Page/user/columns.js" suffix(, 0)
+    }},
+    {"user/help.js", TEXT {
+        #embed "Page/user/help.js" suffix(, 0)
+    }},
     {"user/keys.js", TEXT {
         #embed "Page/user/keys.js" suffix(, 0)
     }},
@@ -165,6 +171,9 @@ static const struct {
     }},
     {"user/reading.js", TEXT {
         #embed "Page/user/reading.js" suffix(, 0)
+    }},
+    {"user/result-rows.js", TEXT {
+        #embed "Page/user/result-rows.js" suffix(, 0)
     }},
     {"user/session.js", TEXT {
         #embed "Page/user/session.js" suffix(, 0)

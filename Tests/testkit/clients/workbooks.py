@@ -138,7 +138,8 @@ def screen_papers(user: Visitor, folder: pathlib.Path, prompt: str) -> list[list
     assert [[row[2], row[3], row[1]] for row in answered_rows(user)] == PAPERS[1:6]
     user.sees("for the answers.", "You have no batches")
     user.click("Run all 7")
-    user.sees("papers.xlsx was accepted", "7 of 7 rows", "First rows of papers.xlsx", "Delete")
+    user.sees("7 of 7 rows got an answer", "1 to 7 of 7", "Delete")
+    assert "was accepted" not in user.text()
     saved = user.save("Download", folder / "papers-answers.xlsx")
     # Semicolons, UTF-8, and the cells as they are shown.
     opened = convert(saved, "csv:Text - txt - csv (StarCalc):59,34,76,1,,0,false,true,true")

@@ -12,7 +12,8 @@ import { bar } from "./parts.js";
  * @property {Record<string, string> | null} metadata
  * @property {{ data: { line: number | null, message: string }[] } | null} errors
  * @property {{ output_tokens: number }} usage
- * @property {{ lines: number, done: number, failed: number, waiting: { message: string } | null, failure?: string, table?: object }} mesh
+ * @property {{ lines: number, done: number, failed: number, waiting: { message: string } | null, failure?: string,
+ *     table?: { rows: number } }} mesh
  */
 
 const STATES = { completed: "answered", failed: "failed", expired: "failed", cancelled: "stopped", cancelling: "stopped" };
@@ -37,6 +38,7 @@ export function batchState(batch) {
 
 /** @param {Batch} batch */
 export function batchProgress({ mesh: { lines, done, failed, table } }) {
+    const row = table && table.rows > lines ? "asked row" : "row";
     return h("span", { class: "busy" }, bar(done / lines),
-        `${count(done)} of ${plural(lines, table ? "row" : "line")}${failed ? `, ${count(failed)} failed` : ""}`);
+        `${count(done)} of ${plural(lines, table ? row : "line")}${failed ? `, ${count(failed)} failed` : ""}`);
 }

@@ -8,17 +8,17 @@ import { call, read } from "../node.js";
 import { errorMessage, field, link, section, table } from "../parts.js";
 import { download, snippet } from "../snippet.js";
 import { notifyWatchers } from "../watch.js";
-import { answerCounts, answerTable, methodsText } from "./answers.js";
+import { answerCounts, methodsText } from "./answers.js";
 import { readModels, sortByState } from "./catalog.js";
 import { labelForm, readProjects } from "./labels.js";
+import { readRowPage, rowsLink, rowsSection } from "./result-rows.js";
 import { fillForm, tableForm } from "./table-form.js";
-import { closeTable, draft, isTrial, openTable, readResults, reopenTable } from "./table.js";
+import { closeTable, draft, isTrial, openTable, reopenTable } from "./table.js";
 import { announceBatch, dropZone, uploadStatus } from "./uploads.js";
 import { onOtherUser } from "./work.js";
 import { fetchWorkbook } from "./workbook/write.js";
 
 const ACTIVE = ["validating", "in_progress"];
-const PREVIEW_ROWS = 10;
 const EXAMPLE_TABLE = `title,abstract
 Sleep and memory,We review 40 studies of sleep and memory.
 A drug for migraine,212 patients were randomly given the drug or a placebo.
@@ -62,8 +62,12 @@ function showNew(batch) {
     location.hash = batchLink(batch);
 }
 
-const nameOf = batch => batch.metadata?.file ?? batch.id;
-const fileName = (batch, ending) => `${nameOf(batch).replace(/\.\w+$/, "")}-${ending}`;
+const nameOf = batch => batch.metadata?.file ?? batch.mesh.table?.file ?? batch.id;
+/** Nothing for a table's first question. */
+const questionNumber = batch => batch.mesh.table?.question > 1 ? batch.mesh.table.question : null;
+const titleOf = batch => questionNumber(batch) ? `${nameOf(batch)}, question ${questionNumber(batch)}` : nameOf(batch);
+const fileName = (batch, ending) =>
+    [nameOf(batch).replace(/(\.\w+)?( \+ \d+ more)?$/, ""), questionNumber(batch), ending].filter(Boolean).join("-");
 
 const downloadButton = (batch, path, text, ending, load) => h("button", {
     type: "button", onclick: () => fetchFile(path, fileName(batch, ending), load),
@@ -75,15 +79,10 @@ const workbookButton = (batch, text) => downloadButton(batch, batch.id, text, "a
         notifyWatchers();
     }));
 
-function tableDownloads(batch) {
-    const { format, from_workbook: isFromWorkbook } = batch.mesh.table;
-    const text = hasEnded(batch) ? "Download" : "Download so far";
-    const ending = format === "tab" ? "answers.tsv" : "answers.csv";
-    return [
-        isFromWorkbook && workbookButton(batch, text),
-        downloadButton(batch, `/v1/batches/${batch.id}/table`, isFromWorkbook ? "As CSV" : text, ending),
-    ];
-}
+const tableDownloads = batch => [
+    workbookButton(batch, hasEnded(batch) ? "Download workbook" : "Download so far"),
+    downloadButton(batch, `/v1/batches/${batch.id}/table`, "As CSV", batch.mesh.table.format === "tab" ? "answers.tsv" : "answers.csv"),
+];
 
 const fileButtons = batch => [[batch.output_file_id, "Results"], [batch.error_file_id, "Errors"]].map(([id, text]) =>
     id && downloadButton(batch, `/v1/files/${id}/content`, text, `${text.toLowerCase()}.jsonl`));
@@ -108,7 +107,7 @@ const actions = (batch, ...more) => h("div", { class: "buttons" }, batch.mesh.ta
         perform: async () => void await post(`/v1/batches/${batch.id}/cancel`),
     }),
     hasEnded(batch) && actionButton("Delete", {
-        title: `Delete ${nameOf(batch)}?`, action: "Delete the batch", text: "Its results are deleted from the node.",
+        title: `Delete ${titleOf(batch)}?`, action: "Delete the batch", text: "Its results are deleted from the node.",
         async perform() {
             await call(`/v1/batches/${batch.id}`, { method: "DELETE" });
             if (draft?.batchId === batch.id) closeTable();
@@ -117,7 +116,7 @@ const actions = (batch, ...more) => h("div", { class: "buttons" }, batch.mesh.ta
     }));
 
 function nameCell(batch) {
-    const name = batch.metadata?.file ?? h("code", {}, batch.id);
+    const name = nameOf(batch) === batch.id ? h("code", {}, batch.id) : titleOf(batch);
     return [batch.mesh.table ? link(batchLink(batch), name) : name,
         h("span", { class: "detail" }, [batch.model, batch.mesh.table?.prompt_start].filter(Boolean).join(": "))];
 }
@@ -144,10 +143,10 @@ function requestSummary({ id, status }) {
     return entry;
 }
 
-async function loadBatch(id) {
+async function loadBatch(id, query) {
     const batch = await read(`/v1/batches/${encodeURIComponent(id)}`);
     try {
-        return { batches: [batch], results: await readResults(batch.id, PREVIEW_ROWS), asked: requestSummary(batch) };
+        return { batches: [batch], shown: await readRowPage(batch.id, query), asked: requestSummary(batch) };
     } catch (problem) {
         // A batch has no results in its first moment.
         return { batches: [batch], problem: batch.status !== "validating" && problem };
@@ -163,29 +162,33 @@ async function loadList() {
 
 function askAgain(batch, summary) {
     fillForm(summary);
-    reopenTable(batch.id, nameOf(batch), batch.mesh.table.rows);
+    reopenTable(batch.id, nameOf(batch));
     location.hash = "#/tables";
 }
 
 function openExample() {
     fillForm(EXAMPLE_QUESTION);
-    openTable(new File([EXAMPLE_TABLE], "example.csv"));
+    openTable([new File([EXAMPLE_TABLE], "example.csv")]);
 }
 
 const notices = shown => h("div", {}, uploadStatus(shown), fetched.problem && errorMessage(fetched.problem));
 
-const summaryView = (batch, { summary, problem }) => summary
-    ? [answerCounts(summary, batch.mesh.table.rows), methodsText(summary, fileName(batch, "methods.txt"))]
-    : section("What was asked", problem ? errorMessage(problem) : h("p", { class: "none" }, "Loading …"));
+function outcome(batch, shown, { summary, problem }) {
+    const { rows } = batch.mesh.table;
+    const linkTo = group => ({ ...rowsLink(batch.id, group), "aria-current": group === shown.group && "true" });
+    const waiting = section("What was asked", problem ? errorMessage(problem) : h("p", { class: "none" }, "Loading …"));
+    return h("div", { class: "outcome" },
+        h("div", {}, summary && answerCounts(summary, rows, linkTo)),
+        rowsSection(batch.id, rows, shown, summary),
+        h("div", {}, summary ? methodsText(summary, fileName(batch, "methods.txt")) : waiting));
+}
 
-const batchView = ({ batches: [batch], results, asked, problem }) => [
-    h("div", { class: "progress" }, h("span", {}, batchState(batch)), batchProgress(batch),
+const batchView = ({ batches: [batch], shown, asked, problem }) => [
+    h("div", { class: "progress" }, h("span", {}, batchState(batch)), !(hasEnded(batch) && shown) && batchProgress(batch),
         batch.mesh.etaSeconds > 0 && `${duration(batch.mesh.etaSeconds)} left`),
     actions(batch, asked?.summary && h("button", { type: "button", onclick: () => askAgain(batch, asked.summary) }, "Ask a new question")),
     notices([batch]),
-    problem ? errorMessage(problem) : results && h("div", { class: "outcome" },
-        h("div", {}, summaryView(batch, asked)),
-        section(`First rows of ${nameOf(batch)}`, answerTable(results))),
+    problem ? errorMessage(problem) : shown && outcome(batch, shown, asked),
 ];
 
 const listView = data => [
@@ -205,9 +208,9 @@ const listView = data => [
 export const batches = {
     title: "Tables",
     every: data => data?.batches.some(batch => !hasEnded(batch)) ? 2 : 15,
-    load: ({ name }) => name ? loadBatch(name) : loadList(),
+    load: ({ name, query }) => name ? loadBatch(name, query) : loadList(),
     view: (data, { name }) => [
-        h("h1", { tabindex: -1 }, name && data ? nameOf(data.batches[0]) : "Tables"),
+        h("h1", { tabindex: -1 }, name && data ? titleOf(data.batches[0]) : "Tables"),
         data && (name ? batchView(data) : listView(data)),
     ],
 };

@@ -7,6 +7,7 @@ import { pageContent, render, route, startRouter } from "../router.js";
 import { batches } from "./batches.js";
 import { certificate } from "./certificate.js";
 import { chat } from "./chats.js";
+import { help } from "./help.js";
 import { expiryWarnings, keys } from "./keys.js";
 import { model } from "./model.js";
 import { models } from "./models.js";
@@ -14,8 +15,8 @@ import { logInAgain, logOut, secondsToLoginEnd, session, startSession, takeTicke
 import { usage } from "./usage.js";
 import { contact, welcome } from "./welcome.js";
 
-const PAGES = { "": models, model, chat, tables: batches, batches, keys, usage };
-const MENU = ["", "chat", "tables", "keys", "usage"];
+const PAGES = { "": models, model, chat, tables: batches, batches, keys, usage, help };
+const MENU = ["", "chat", "tables", "keys", "usage", "help"];
 /** The menu's entry for a page that has none. Bookmarks may name Tables as `#/batches`. */
 const MENU_KEYS = { model: "", batches: "tables" };
 

@@ -2,11 +2,11 @@
 
 import { h } from "../dom.js";
 import { field, selectField } from "../parts.js";
-import { changeLayout } from "./table.js";
+import { changeLayout, closeTable } from "./table.js";
 
 /**
  * @typedef {Record<string, string | number | null | undefined>} Layout the members of a request's `table` that say how to read its file
- * @typedef {{ field: string, text: string, choices: { value: string, text: string }[] }} Question
+ * @typedef {{ field: string, text: string, required: boolean, choices: { value: string, text: string }[] }} Question
  * @typedef {{ format: string, encoding: string, quotes: string, header_row: number, data_row: number, notes: string[],
  *     questions: Question[] }} Reading
  */
@@ -25,6 +25,7 @@ const ENCODINGS = [
     ["Windows-1253", "Greek"], ["MacRoman"],
 ].map(([name, script]) => [name, script ? `${name} (${script})` : name]);
 const QUOTES = [["doubled", 'doubled: ""'], ["backslash", 'after a backslash: \\"'], ["text", "plain text"]];
+const REPEATED_HEADINGS = [["skip", "the start of a further part"], ["data", "data"]];
 
 /** @param {{ name: string, value: string }} answer */
 function change({ name, value }) {
@@ -34,15 +35,30 @@ function change({ name, value }) {
     changeLayout({ ...outdated, [name]: value === "" ? null : typed });
 }
 
-/** @param {Question} question */
-const questionBox = ({ field: name, text, choices }) => h("div", { class: "notice", role: "alert" }, h("p", {}, text),
-    choices.map(choice => h("p", {},
-        h("button", { type: "button", onclick: () => change({ name, value: choice.value }) },
-            name.endsWith("_row") ? `Row ${choice.value}` : choice.value),
-        " ", h("bdi", {}, choice.text))));
+/**
+ * @param {string} name the question's field
+ * @param {Question["choices"][number]} choice
+ */
+const choiceLine = (name, { value, text }) => h("p", {},
+    h("button", { type: "button", onclick: () => change({ name, value }) }, name.endsWith("_row") ? `Row ${value}` : value),
+    " ", h("bdi", {}, text));
 
 /**
- * @param {Layout | Reading} values
+ * No choice may be right, so the file can be closed instead.
+ * @param {Question} question
+ */
+function questionBox({ field: name, text, required, choices }) {
+    const isYesOrNo = choices.length === 1;
+    /** @param {string} label */
+    const closeButton = label => h("button", { type: "button", class: isYesOrNo && required && "strong", onclick: closeTable }, label);
+    const yesOrNo = () => h("p", { class: "buttons" }, closeButton("No, close this file"),
+        h("button", { type: "button", onclick: () => change({ name, value: choices[0].value }) }, `Yes, read it as ${choices[0].text}`));
+    return h("div", { class: "notice", role: "alert" }, h("p", {}, text),
+        isYesOrNo ? yesOrNo() : [choices.map(choice => choiceLine(name, choice)), h("p", {}, closeButton("None: close the file"))]);
+}
+
+/**
+ * @param {Layout} values
  * @param {boolean} isText whether the user's file is text, and not a workbook
  */
 function fields(values, isText) {
@@ -53,17 +69,23 @@ function fields(values, isText) {
         isText && hasHeader && selectField("Quotes in a cell are", "quotes", [DETECT, ...QUOTES], values.quotes ?? ""),
         hasHeader && field("Row of the headings (0: none)", "header_row",
             { type: "number", min: 0, max: 100, value: values.header_row ?? "" }),
-        hasHeader && field("The data begins in row", "data_row", { type: "number", min: 1, max: 200, value: values.data_row ?? "" }));
+        hasHeader && field("The data begins in row", "data_row", { type: "number", min: 1, max: 200, value: values.data_row ?? "" }),
+        hasHeader && selectField("A row that repeats the headings is", "repeated_headings", REPEATED_HEADINGS,
+            values.repeated_headings ?? "skip"));
 }
 
 /** @param {import("./table.js").Table} table */
-export function howItWasRead({ fileId, sheets, layout, preview, activity }) {
-    const [fileNote, ...notes] = preview?.notes ?? [];
+export function howItWasRead({ parts, layout, preview, activity }) {
+    const isText = !parts.length || parts.some(part => !part.sheets);
+    const notes = (preview?.notes ?? []).filter(note => isText || !note.startsWith("Read as "));
     const [question] = preview?.questions ?? [];
-    const settings = fields(preview ?? layout, !sheets);
-    return h("fieldset", { class: "reading", "data-key": "reading", disabled: Boolean(activity) }, fileId && [
-        h("ul", {}, (sheets || !fileNote ? notes : [fileNote, ...notes]).map(note => h("li", {}, note))),
-        h("details", {}, h("summary", {}, "Change how the file is read"), settings),
+    // What was detected in the first of several files may not hold for the others.
+    const { format, encoding, quotes, header_row, data_row } = parts.length === 1 && preview || layout;
+    const settings = fields({ ...layout, format, encoding, quotes, header_row, data_row }, isText);
+    return h("fieldset", { class: "reading", "data-key": "reading", disabled: Boolean(activity) }, parts.every(part => part.fileId) && [
+        h("ul", {}, notes.map(note => h("li", {}, note))),
+        parts.length > 0 && h("details", {}, h("summary", {}, `Change how the ${parts.length > 1 ? "files are" : "file is"} read`),
+            settings),
         question && questionBox(question),
     ]);
 }

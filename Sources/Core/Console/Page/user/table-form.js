@@ -7,10 +7,12 @@ import { compact, count, plural } from "../format.js";
 import { bar, errorMessage, field, selectField } from "../parts.js";
 import { answerTable } from "./answers.js";
 import { sortByState } from "./catalog.js";
+import { columnButtons, filterFields, mainColumn, namesIn } from "./columns.js";
 import { destination } from "./labels.js";
 import { howItWasRead } from "./reading.js";
 import {
-    TRIAL_ROWS, chooseSheet, closeTable, formValues, runTable, setFormValues, stopTrial, trialNumbers, tryRows,
+    TRIAL_ROWS, addFiles, chooseSheet, closeTable, formValues, planRows, removePart, runTable, setFormValues, stopTrial, trialNumbers,
+    tryRows,
 } from "./table.js";
 import { sheetNotes } from "./workbook/notes.js";
 
@@ -41,62 +43,66 @@ const TEMPLATE_TOKENS = 30;
 /** The share of a limit that batches leave for the user's other requests. */
 const RESERVED_SHARE = 0.25;
 
-/** @param {string} name */
-function insertColumn(name) {
-    const prompt = /** @type {HTMLTextAreaElement} */ (document.querySelector("textarea[name=prompt]"));
-    const before = prompt.value.slice(0, prompt.selectionStart);
-    prompt.setRangeText(`${/\S$/.test(before) ? " " : ""}{${name}}`, prompt.selectionStart, prompt.selectionEnd, "end");
-    prompt.focus();
-    setFormValues({ prompt: prompt.value });
-}
-
 /**
- * The main column stands first, because a long list scrolls.
+ * Earlier answers stand first.
  * @param {Preview} preview
  */
-const columnButtons = preview => h("div", { class: "names", role: "group", "aria-label": "Columns" },
-    h("span", {}, "Put a column into the prompt:"),
-    [...new Set([mainColumn(preview), ...preview.columns])].map(({ name }) =>
-        h("button", { type: "button", dir: "auto", title: name, onclick: () => insertColumn(name) }, name)));
-
-/**
- * The column that a prompt most likely asks about.
- * @param {Preview} preview
- */
-const mainColumn = ({ columns }) => columns.find(({ name }) => name.toLowerCase() === "abstract")
-    ?? columns.reduce((longest, column) => column.bytes > longest.bytes ? column : longest);
-
-/** @param {Preview} preview */
 function firstRows({ columns, rows }) {
-    const shown = columns.slice(0, MAX_COLUMNS_SHOWN);
+    const indices = [...columns.keys()];
+    const shown = [...new Set([...indices.filter(index => columns[index].choices), ...indices])].slice(0, MAX_COLUMNS_SHOWN);
     return h("div", { class: "scroll", tabindex: 0 }, h("table", { class: "cells" }, h("caption", { class: "unseen" }, "The first rows"),
-        h("thead", {}, h("tr", {}, shown.map(({ name }) => h("th", { scope: "col" }, name)))),
-        h("tbody", {}, rows.map(cells => h("tr", {}, shown.map((_, index) => h("td", {}, h("div", { dir: "auto" }, cells[index]))))))));
+        h("thead", {}, h("tr", {}, shown.map(index => h("th", { scope: "col" }, columns[index].name)))),
+        h("tbody", {}, rows.map(cells => h("tr", {}, shown.map(index => h("td", {}, h("div", { dir: "auto" }, cells[index]))))))));
 }
 
-/** @param {Table} table */
-function sheetField({ sheets, sheet, activity }) {
+/**
+ * @param {import("./table.js").Part} part
+ * @param {boolean} isBusy
+ */
+function sheetField(part, isBusy) {
+    const { sheets, sheet } = part;
     /** @param {{ target: HTMLInputElement }} event */
-    const onchange = ({ target }) => chooseSheet(Number(target.value));
+    const onchange = ({ target }) => chooseSheet(part, Number(target.value));
     const sheetOptions = [...sheet === undefined ? [["", "choose one"]] : [], ...sheets?.map(({ name }, index) => [index, name]) ?? []];
-    return h("fieldset", { class: "filter", disabled: Boolean(activity), onchange },
+    return h("fieldset", { class: "filter", disabled: isBusy, onchange },
         sheets && sheets.length > 1 && selectField("Which sheet?", "sheet", sheetOptions, sheet ?? ""));
 }
 
-/** @param {string} text */
-const namesIn = text => text.split(",").map(name => name.trim()).filter(Boolean);
+/** @param {Table} table */
+const partList = ({ parts, activity }) => h("div", { class: "parts" }, parts.map(part => h("div", { class: "part" },
+    parts.length > 1 && h("p", {}, h("bdi", {}, part.file.name), " ", h("button", {
+        type: "button", class: "quiet", disabled: Boolean(activity), "aria-label": `Remove ${part.file.name}`,
+        onclick: () => removePart(part),
+    }, "Remove")),
+    sheetField(part, Boolean(activity)),
+    sheetNotes(part, Boolean(activity), index => chooseSheet(part, index)))));
 
-/** @param {Model} model */
-function taskOf(model) {
+/** @param {boolean} isBusy */
+function addFilesButton(isBusy) {
+    /** @param {{ target: HTMLInputElement }} event */
+    const onchange = ({ target }) => {
+        addFiles([...target.files ?? []]);
+        target.value = "";
+    };
+    return h("label", { class: "add" }, "Add further parts",
+        h("input", { type: "file", class: "unseen", multiple: true, disabled: isBusy, onchange }));
+}
+
+/**
+ * @param {Model} model
+ * @param {Table} table
+ */
+function taskOf(model, { where }) {
     const values = formValues();
     const numbers = NUMBER_FIELDS.filter(([name]) => values[name]).map(([name]) => [name, Number(values[name])]);
     const names = NAME_FIELDS[values.kind] && { [values.kind]: namesIn(values[values.kind] ?? "") };
-    return { model: model.id, prompt: values.prompt ?? "", system: values.system ?? "", parameters: Object.fromEntries(numbers), ...names };
+    const prompts = { prompt: values.prompt ?? "", system: values.system ?? "" };
+    return { model: model.id, ...prompts, parameters: Object.fromEntries(numbers), ...names, where };
 }
 
 /**
  * Fills the form with what an earlier batch asked.
- * @param {import("./answers.js").Summary} summary
+ * @param {Pick<import("./answers.js").Summary, "model" | "prompt" | "system" | "choices" | "columns" | "parameters">} summary
  */
 export function fillForm({ model, prompt, system, choices, columns, parameters }) {
     const kind = columns.length ? "columns" : choices.length ? "choices" : "text";
@@ -107,16 +113,18 @@ export function fillForm({ model, prompt, system, choices, columns, parameters }
 }
 
 /**
- * `{ input, output }` of all rows. The output is known only after a trial of the same task.
+ * `{ input, output }` of the rows that are asked. The output is known only after a trial of the same task.
  * @param {import("./table.js").Task} task
  * @param {Preview} preview
  * @param {Table["trial"]} trial
+ * @param {number} rowCount how many rows are asked
  */
-function estimateTokens(task, { columns, row_count: rowCount }, trial) {
+function estimateTokens(task, { columns, row_count: allRows }, trial, rowCount) {
     const text = `${task.system}${task.prompt || `{${columns[0].name}}`}`;
     /** @param {string} name */
     const mentions = name => text.toLowerCase().split(`{${name.toLowerCase()}}`).length - 1;
-    const cellBytes = columns.reduce((sum, { name, bytes }) => sum + bytes * mentions(name), 0);
+    const share = task.where ? rowCount / allRows : 1;
+    const cellBytes = share * columns.reduce((sum, { name, bytes }) => sum + bytes * mentions(name), 0);
     const input = cellBytes / BYTES_PER_TOKEN + rowCount * (new Blob([text]).size / BYTES_PER_TOKEN + TEMPLATE_TOKENS);
     const tried = trial?.results && JSON.stringify(trial.task) === JSON.stringify(task) ? trial.batch : null;
     const output = tried?.usage.output_tokens ? Math.round(tried.usage.output_tokens / tried.mesh.lines * rowCount) : null;
@@ -150,6 +158,13 @@ function cost({ input, output }, quota, isOver) {
         isOver && " A batch leaves a quarter of that limit free, so this one will pause until it renews. It can go on for a week.");
 }
 
+/** @param {import("./table.js").Plan | undefined} plan */
+const planNotes = plan => h("div", { class: plan?.empty_cells.some(cells => cells.rows > 0) ? "plan notice" : "plan", role: "status" },
+    plan?.notes.map(note => h("p", { dir: "auto" }, note)));
+
+/** @type {(asked: number, all: number) => string} */
+const runLabel = (asked, all) => asked === all ? `Run all ${count(all)}` : `Run ${count(asked)} of ${count(all)}`;
+
 /**
  * @param {string} label
  * @param {string} name
@@ -182,7 +197,10 @@ function promptForm(table, preview, { models, quotas }, onCreated) {
     if (!offered.length) return h("p", { class: "notice" }, "No model that can chat is open to you.");
     const values = formValues();
     const model = offered.find(entry => entry.id === values.model) ?? offered[0];
-    const tokens = estimateTokens(taskOf(model), preview, trial);
+    const task = taskOf(model, table);
+    const { plan, isDone: isCounted } = planRows(table, task);
+    const askedRows = plan?.asked ?? preview.row_count;
+    const tokens = estimateTokens(task, preview, trial, askedRows);
     const quota = tightestQuota(quotas, model);
     const isOver = quota !== undefined && tokens.input + (tokens.output ?? 0) > quota.usable;
     const [namesLabel, namesExample] = NAME_FIELDS[values.kind] ?? [];
@@ -190,8 +208,8 @@ function promptForm(table, preview, { models, quotas }, onCreated) {
     const onsubmit = event => {
         event.preventDefault();
         const rows = event.submitter?.getAttribute("value");
-        if (rows === "all") runTable(taskOf(model), isOver ? "7d" : "24h", onCreated);
-        else tryRows(taskOf(model), rows === "random");
+        if (rows === "all") runTable(taskOf(model, table), isOver ? "7d" : "24h", onCreated);
+        else tryRows(taskOf(model, table), rows === "random");
     };
     /** @param {{ target: HTMLInputElement }} event */
     const onEdit = ({ target }) => setFormValues({ model: model.id, [target.name]: target.value });
@@ -202,6 +220,7 @@ function promptForm(table, preview, { models, quotas }, onCreated) {
             placeholder: preview.columns.length > 1 ? `Summarize in one sentence: {${mainColumn(preview).name}}`
                 : "Empty: each row is its own prompt",
         }),
+        filterFields(table, preview),
         h("div", { class: "filter" },
             selectField("Model", "model", offered.map(entry => [entry.id, `${entry.id} (${entry.state})`]), model.id),
             selectField("The answer is", "kind", ANSWER_KINDS, values.kind ?? "text"),
@@ -210,12 +229,16 @@ function promptForm(table, preview, { models, quotas }, onCreated) {
         h("details", {}, h("summary", {}, "System prompt and sampling"), textArea("System prompt", "system", { rows: 2 }),
             h("div", { class: "filter" }, NUMBER_FIELDS.map(([name, label, properties]) =>
                 field(label, name, { type: "number", value: values[name] ?? "", ...properties })))),
+        h("p", { class: "muted", dir: "auto", hidden: !model.description }, model.description),
+        planNotes(plan),
         destination(model),
         cost(tokens, quota, isOver),
         h("p", { class: "buttons" },
             h("button", { disabled: Boolean(activity) }, `Try ${plural(trialNumbers(table).length, "row")}`),
             preview.row_count > TRIAL_ROWS && h("button", { value: "random", disabled: Boolean(activity) }, "Try random rows"),
-            h("button", { class: "strong", value: "all", disabled: Boolean(activity) }, `Run all ${count(preview.row_count)}`)));
+            h("button", { class: "strong", value: "all", disabled: Boolean(activity) },
+                task.where && !plan ? "Run" : runLabel(askedRows, preview.row_count)),
+            !isCounted && h("span", { class: "muted" }, "Counting …")));
 }
 
 /**
@@ -227,11 +250,11 @@ export function tableForm(table, offer, onCreated) {
     const { name, preview, activity, share, problem, trial } = table;
     const isReady = preview && !preview.questions?.length;
     return h("section", { class: isReady ? "draft ready" : "draft" },
-        h("div", { class: "title" }, h("h2", {}, name), h("span", { class: "muted" }, preview && plural(preview.row_count, "row")),
-            h("button", { type: "button", class: "quiet", onclick: closeTable }, "Close this table")),
+        h("div", { class: "title" }, h("h2", {}, name), h("span", { class: "muted" }, isReady && plural(preview.row_count, "row")),
+            h("span", { class: "tools" }, !table.batchId && addFilesButton(Boolean(activity)),
+                h("button", { type: "button", class: "quiet", onclick: closeTable }, "Close this table"))),
         h("div", { class: "file" },
-            sheetField(table),
-            sheetNotes(table, chooseSheet),
+            partList(table),
             howItWasRead(table),
             h("div", {}, preview && firstRows(preview))),
         h("div", { class: "question" },

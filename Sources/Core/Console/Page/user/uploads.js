@@ -1,4 +1,4 @@
-// The files that the user drops. A table opens for a prompt, and each file of requests becomes a batch.
+// The files that the user drops. The files of a table open for a prompt, and each file of requests becomes a batch.
 
 import { hasEnded } from "../batch.js";
 import { h } from "../dom.js";
@@ -78,19 +78,17 @@ async function submit(file, submission) {
 async function take(files) {
     submissions = submissions.filter(submission => submission.controller);
     const waiting = [];
-    let hasTable = false;
+    const tables = [];
     for (const file of files) {
         if (await hasRequests(file).catch(() => true)) {
             const submission = { name: file.name, share: 0, controller: new AbortController() };
             submissions.push(submission);
             waiting.push({ file, submission });
-        } else if (hasTable) {
-            submissions.push({ name: file.name, problem: new Error("Only one table can be open. Drop this one when the first runs.") });
         } else {
-            hasTable = true;
-            openTable(file);
+            tables.push(file);
         }
     }
+    if (tables.length) openTable(tables);
     notifyWatchers();
     for (const { file, submission } of waiting) await submit(file, submission);
 }
@@ -126,7 +124,7 @@ function status({ name, share = 0, controller, problem, batchId }, batches) {
     const batch = batches.find(entry => entry.id === batchId);
     if (batch?.status === "validating") return h("p", { role: "status" }, `Checking ${name} …`);
     if (batch?.status === "failed") return refusal(name, batch.errors?.data.map(error => error.message) ?? []);
-    return batch && h("p", { role: "status" }, `${name} was accepted.`, !hasEnded(batch) && " You can close this page: the batch goes on.");
+    return batch && !hasEnded(batch) && h("p", { role: "status" }, `${name} was accepted. You can close this page: the batch goes on.`);
 }
 
 /** @param {Batch[]} batches */
@@ -151,6 +149,6 @@ function onChoice({ target }) {
 export const dropZone = isSmall => h("label", {
     class: `drop${isSmall ? " small" : ""}${isDraggedOver ? " over" : ""}`, "data-key": "drop",
     ondragover: onDrag(true), ondragleave: onDrag(false), ondrop: onDrag(false),
-}, isSmall ? "Drop a file to replace this table, or" : "Drop a file here, or",
-h("span", { class: isSmall ? "button" : "button strong" }, "Choose a file"),
+}, isSmall ? "Drop a file to replace this table, or" : "Drop a file here, or all parts of a search, or",
+h("span", { class: isSmall ? "button" : "button strong" }, "Choose files"),
 h("input", { type: "file", class: "unseen", multiple: true, onchange: onChoice }));

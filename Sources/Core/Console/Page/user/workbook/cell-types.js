@@ -97,7 +97,7 @@ export async function writeCellTypes(sheet, conventions, columns) {
     return JSON.stringify(note);
 }
 
-/** @param {string | undefined} text the note. Batches of older versions have none, so all their cells are text. */
+/** @param {string | undefined} text the note. Only a table from a single workbook has one. */
 export function readCellTypes(text) {
     /** @type {Note} */
     const note = { sheet: "", isFrom1904: false, hasDecimalComma: false, codes: [], columns: [], ...JSON.parse(text ?? "{}") };

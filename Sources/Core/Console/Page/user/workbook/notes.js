@@ -13,17 +13,18 @@ const MAX_PLACES = 8;
 const listOf = (places, nameOf) => places.slice(0, MAX_PLACES).map(nameOf).join(", ") + (places.length > MAX_PLACES ? ", …" : "");
 
 /**
- * @param {import("../table.js").Table} table
+ * @param {import("../table.js").Part} part
+ * @param {boolean} isBusy
  * @param {(index: number) => unknown} readSheet
  */
-export function sheetNotes({ sheets, sheet: index = -1, activity }, readSheet) {
+export function sheetNotes({ sheets, sheet: index = -1 }, isBusy, readSheet) {
     const sheet = sheets?.[index];
     if (!sheet?.survey) return null;
     const { survey: { hiddenRows, hiddenColumns, merged }, keepsHidden } = sheet;
     // Both buttons stay in place, so that a double click cannot make the other choice.
     /** @type {(text: string, keeps: boolean) => Node} */
     const choice = (text, keeps) => h("button", {
-        type: "button", disabled: Boolean(activity), class: keeps === keepsHidden && "strong",
+        type: "button", disabled: isBusy, class: keeps === keepsHidden && "strong",
         "aria-pressed": String(keeps === keepsHidden),
         onclick() {
             sheet.keepsHidden = keeps;

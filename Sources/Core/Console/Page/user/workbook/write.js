@@ -29,7 +29,7 @@ const STYLES = { plain: 0, heading: 1, firstFormat: 2 };
 /** The widths of columns follow from this many rows. */
 const SAMPLE_ROWS = 20;
 const WIDTH_CHARACTERS = { min: 12, max: 60, spare: 4 };
-/** An answer that a spreadsheet shows unchanged as a number. */
+/** A text that a spreadsheet shows unchanged as a number. */
 const PLAIN_NUMBER = /^(?=.{1,10}$)(?!-0$)-?(0|[1-9]\d*)(\.\d{0,3}[1-9])?$/;
 
 /**
@@ -84,11 +84,24 @@ function stylesXML(formats) {
     ].join("");
 }
 
-/** @param {Results} sample */
-function columnsXML({ header, new_header: newHeader, rows }) {
+/**
+ * The table's columns in the order of the workbook: the answers follow the last of the user's columns that the prompt names.
+ * @param {Results} sample
+ */
+function columnOrder({ header, new_header: newHeader, prompt_columns: asked, own_columns: ownCount }) {
+    const all = [...header, ...newHeader].map((_, index) => index);
+    const end = Math.max(-1, ...asked.filter(index => index < ownCount)) + 1 || ownCount;
+    return [...all.slice(0, end), ...all.slice(ownCount), ...all.slice(end, ownCount)];
+}
+
+/**
+ * @param {Results} sample
+ * @param {number[]} order
+ */
+function columnsXML({ header, new_header: newHeader, rows }, order) {
     const lines = [[...header, ...newHeader], ...rows.map(row => [...row.cells, ...row.new_cells])];
-    return lines[0].map((_, index) => {
-        const longest = Math.max(WIDTH_CHARACTERS.min, ...lines.map(cells => cells[index].length));
+    return order.map((column, index) => {
+        const longest = Math.max(WIDTH_CHARACTERS.min, ...lines.map(cells => cells[column].length));
         const width = Math.min(longest + WIDTH_CHARACTERS.spare, WIDTH_CHARACTERS.max);
         return `<col min="${index + 1}" max="${index + 1}" width="${width}" customWidth="1"/>`;
     }).join("");
@@ -97,12 +110,14 @@ function columnsXML({ header, new_header: newHeader, rows }) {
 /**
  * @param {string[]} cells
  * @param {number} row from 1
- * @param {number} ownCount how many of the cells are the user's
+ * @param {number[]} order
+ * @param {number} ownCount how many of the cells came from a workbook, which has said what is a number
  * @param {CellTypes} types
  */
-const rowXML = (cells, row, ownCount, types) => `<row r="${row}">${cells.map((text, column) => {
+const rowXML = (cells, row, order, ownCount, types) => `<row r="${row}">${order.map((column, position) => {
+    const text = cells[column];
     if (text === "") return "";
-    const place = `${columnName(column)}${row}`;
+    const place = `${columnName(position)}${row}`;
     if (text.length > MAX_CELL_CHARACTERS) {
         throw new Error(
             `Cell ${place} has more than the ${count(MAX_CELL_CHARACTERS)} characters that a workbook holds. Download the CSV.`);
@@ -119,15 +134,16 @@ const rowXML = (cells, row, ownCount, types) => `<row r="${row}">${cells.map((te
 
 /**
  * @param {ReadableStream<Uint8Array>} body JSON Lines, with an array for each row
- * @param {Results} sample
+ * @param {Results & { cell_types?: string }} sample
  * @param {CellTypes} types
  * @param {(rows: number) => void} onProgress
  */
 async function* sheetXML(body, sample, types, onProgress) {
+    const order = columnOrder(sample);
+    const typedCount = sample.cell_types ? sample.own_columns : 0;
     yield `${DECLARATION}<worksheet xmlns="${MAIN}"><sheetViews><sheetView workbookViewId="0">
 <pane ySplit="1" topLeftCell="A2" activePane="bottomLeft" state="frozen"/></sheetView></sheetViews>
-<cols>${columnsXML(sample)}</cols><sheetData>`;
-    const width = sample.header.length + sample.new_header.length;
+<cols>${columnsXML(sample, order)}</cols><sheetData>`;
     const decoder = new TextDecoder();
     let rest = "";
     let rows = 0;
@@ -135,10 +151,10 @@ async function* sheetXML(body, sample, types, onProgress) {
     for await (const piece of piecesOf(body)) {
         const lines = (rest + decoder.decode(piece, { stream: true })).split("\n");
         rest = lines.pop() ?? "";
-        const xml = lines.map((line, index) => rowXML(JSON.parse(line), rows + index + 1, sample.header.length, types)).join("");
+        const xml = lines.map((line, index) => rowXML(JSON.parse(line), rows + index + 1, order, typedCount, types)).join("");
         rows += lines.length;
         characters += xml.length;
-        if (rows > MAX_ROWS || width > MAX_COLUMNS || characters > MAX_SHEET_CHARACTERS) {
+        if (rows > MAX_ROWS || order.length > MAX_COLUMNS || characters > MAX_SHEET_CHARACTERS) {
             throw new Error("This table is too large for a workbook. Download the CSV.");
         }
         onProgress(rows);
