@@ -27,7 +27,8 @@ from testkit.rigs.nodes import TOKENS, serving, tell, write_configuration
 from testkit.stand_ins.tcp_relay import Relay
 
 ABSTRACTS = ["We review 40 studies of sleep and memory.", "212 patients were randomly given the drug or a placebo.",
-             "We followed 5,000 nurses for ten years."]
+             "We followed 5,000 nurses for ten years.", "", "Two wards were assigned to early or late meals.",
+             "A survey of 900 students on sleep and coffee.", "We describe a patient with a rare headache."]
 SECONDS = 120
 WIDTH_PIXELS = 1200
 #: The map grows with the page, and the names of six sites need the room.
@@ -129,20 +130,21 @@ def picture_user_page(browser: Browser, folder: pathlib.Path, path: pathlib.Path
 
 
 def picture_table(browser: Browser, folder: pathlib.Path, path: pathlib.Path) -> None:
-    """The stand-in answers yes if a text has the word "random"."""
+    """Pictures a trial and, beside `path`, the result. The stand-in answers by a word of the text."""
     def screen(handler, body: dict) -> None:
         abstract = body["messages"][0]["content"].partition("?")[2]
-        handler.answer(200, answering(json.dumps({"answer": "yes" if "random" in abstract else "no"})))
+        answer = "yes" if "random" in abstract else "unclear" if "assigned" in abstract else "no"
+        handler.answer(200, answering(json.dumps({"answer": answer})))
 
     (folder / "papers.csv").write_text(
         csv_of(
             [
                 ["id", "year", "abstract"],
-                *([f"{number:03}", 2019 + number % 7, ABSTRACTS[number % 3]] for number in range(1, 1201)),
+                *([f"{index + 1:03}", 2019 + index % 6, ABSTRACTS[index % len(ABSTRACTS)]] for index in range(1200)),
             ]
         )
     )
-    with repeating_node(folder, page={"title": "Language models at Example Lab"},
+    with repeating_node(folder, site_name="example-lab", page={"title": "Language models at Example Lab"},
                         quotas=[{"name": "daily", "each": "user", "tokensPerDay": 2_000_000}]) as node:
         node.configure(models=[entry(node.server, "chat-large")])
         node.server.script = screen
@@ -156,6 +158,12 @@ def picture_table(browser: Browser, folder: pathlib.Path, path: pathlib.Path) ->
         visitor.click("Try 5 rows")
         visitor.sees("for the answers.")
         save(visitor, path, x=0, y=0, width=WIDTH_PIXELS, height=bounds(visitor, ".question")["bottom"] + 16, scale=1)
+        visitor.click("Run ", "button:enabled")
+        visitor.click("unclear", ".counts a")
+        visitor.sees("Rows where answer is unclear")
+        visitor.evaluate("scrollTo(0, 0)")
+        save(visitor, path.with_name("table-result.png"), x=0, y=0, width=WIDTH_PIXELS,
+             height=bounds(visitor, ".outcome section")["bottom"] + 16, scale=1)
         visitor.close()
 
 

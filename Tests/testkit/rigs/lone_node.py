@@ -58,12 +58,16 @@ def entry(server: StandIn, name: str = "m", **settings: object) -> dict:
 
 @contextlib.contextmanager
 def lone_node(
-    folder: pathlib.Path, make: str = "vllm", environment: dict[str, str] | None = None, **settings: object
+    folder: pathlib.Path,
+    make: str = "vllm",
+    environment: dict[str, str] | None = None,
+    site_name: str = "other",
+    **settings: object,
 ) -> Iterator[LoneNode]:
     with contextlib.closing(StandIn(make)) as server:
-        identity = Authority("tests", folder / "ca").issue("other", "o1")
+        identity = Authority("tests", folder / "ca").issue(site_name, "o1")
         settings = {"models": [entry(server)], "loops": 2, "health": {"intervalSeconds": 0.1}} | settings
-        node = LoneNode(write_configuration(folder, identity, "tests", **settings), environment)
+        node = LoneNode(write_configuration(folder, identity, "tests", site_name, **settings), environment)
         node.server = server
         try:
             node.start()
