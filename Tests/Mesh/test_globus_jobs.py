@@ -146,6 +146,21 @@ def test_a_recipe_that_does_not_fit_its_model_is_a_finding(site):
     await_problems({"command": ["vllm", "serve", "/w", "--served_model_name", "x", "org/m", "--uds={socket}"]}, "[]")
 
 
+def test_a_recipe_that_is_older_than_the_nodes_is_a_finding(site):
+    def await_problems(said):
+        site.gpu.reload()
+        wait_for(said, lambda: said in str(site.gpu.plan("org/m")["problems"]), SECONDS)
+
+    copy = site.gpu.path.parent / "globus/org-m.json"
+    copy.parent.mkdir()
+    copy.write_text(json.dumps({**RECIPE, "walltimeSeconds": 600}))
+    await_problems("is older than the node's recipe")
+    assert str(copy) in failed_step(site.gpu.path)["says"]
+    # The endpoint's owner may change it after that.
+    site.recipe.write_text(json.dumps({**RECIPE, "walltimeSeconds": 900}))
+    await_problems("[]")
+
+
 def test_a_reload_during_a_listing_reads_the_recipe_again(site):
     # A pipe holds the listing that reads it.
     os.mkfifo(site.home / "pipe")
