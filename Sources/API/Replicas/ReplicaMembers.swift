@@ -85,7 +85,7 @@ package struct ReplicaMembers: Sendable {
         member.failure = reason
         member.failedVisits += 1
         member.differsSince = nil
-        let isRetired = !member.isPresent && wallSeconds() > member.seenAt + Self.retiredSeconds
+        let isRetired = !member.isPresent && Retention.seconds(wallSeconds()) > member.seenAt + Self.retiredSeconds
         byNode[node] = isRetired ? nil : member
     }
 

@@ -1,3 +1,4 @@
+import Base
 import Gossip
 import Storage
 
@@ -100,7 +101,7 @@ package actor KnownPeerStore {
                 insert.reset()
             }
             var old = try database.prepare("DELETE FROM nodes WHERE heardAt < ?1 AND state <> '\(Self.goneState)'")
-            try old.bind(1, now - Self.keptSeconds)
+            try old.bind(1, Retention.seconds(now) - Self.keptSeconds)
             try old.run()
             var excess = try database.prepare(
                 """

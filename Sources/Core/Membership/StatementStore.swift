@@ -1,3 +1,4 @@
+import Base
 import Glibc
 import OperatingSystem
 import Storage
@@ -29,6 +30,8 @@ package struct StatementStore: Sendable {
         }
         var refused = 0
         for token in tokens() {
+            // What is skipped here is lost at the next save, so a clock that has just leapt does not decide that.
+            if Retention.seconds(now) < now { _ = try? ledger.take(token, now: Retention.seconds(now)) }
             do throws(StatementRefusal) {
                 _ = try ledger.take(token, now: now)
             } catch { if error == .malformed || error == .badSignature { refused += 1 } }

@@ -21,11 +21,14 @@ package final class NodeEnvironment: Sendable {
     package let siteSecret: SiteSecret?
     package let records: RecordLog?
     private let syslog: SyslogSink?
+    private let retentionClock: RetentionClockFile
 
     /// - Throws: a failure with exit code 1 and one line that names the unusable resource.
     package init(_ configuration: NodeConfiguration, log: Logger) throws(CommandFailure) {
         (self.configuration, self.log) = (configuration, log)
         me = NodeID(site: configuration.site, node: configuration.node)
+        retentionClock = RetentionClockFile(directory: configuration.stateDirectory, log: log)
+        retentionClock.start()
         let disk = StorageThread()
         try orFail { try disk.start() }
         self.disk = disk
@@ -45,6 +48,7 @@ package final class NodeEnvironment: Sendable {
 
     /// Writes and sends the audit entries that are still queued.
     package func stop() {
+        retentionClock.save()
         let audit = audit
         Signals.finish(until: { syslog?.isEmpty ?? true }, { await audit.flush() })
     }

@@ -73,7 +73,7 @@ public enum DatabaseFile {
         if found > 0, found < migrations.count {
             try MigrationBackup.create(database, version: Int(found), nowSeconds: nowSeconds)
         } else {
-            MigrationBackup.removeOld(of: path, nowSeconds: nowSeconds)
+            MigrationBackup.removeOld(of: path, nowSeconds: Retention.seconds(nowSeconds))
         }
         for version in Int(found)..<migrations.count {
             try database.transaction { (database) throws(StorageError) in

@@ -91,7 +91,7 @@ package final class KeyStore: Sendable {
         if let damaged = database.damagedFile {
             log(.error, "\(path) was damaged and is now \(damaged); the keys in it are lost and must be created again")
         }
-        try KeyDatabase.prune(database, nowSeconds: nowSeconds)
+        try KeyDatabase.prune(database, nowSeconds: Retention.seconds(nowSeconds))
         try KeyDatabase.bindToTokens(database) { replacedTokens.contains($0) ? nil : staticToken($0) }
         let (keys, unreadable) = try KeyDatabase.load(database)
         if unreadable > 0 { log(.warning, "\(unreadable) rows of \(path) cannot be read and are skipped") }

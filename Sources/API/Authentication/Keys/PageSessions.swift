@@ -37,7 +37,7 @@ extension KeyStore {
         let text = KeyText.make(.session, site: site)
         let changes = try sessions.withLock { (sessions) throws(APIError) in
             var changes = [session.record(digest: .of(text))]
-            sessions = sessions.filter { $0.value.expiresAt > nowSeconds }
+            sessions = sessions.filter { $0.value.expiresAt > Retention.seconds(nowSeconds) }
             let own = sessions.filter { $0.value.owner.subject == identity.subject }
             if own.count >= PageSession.maxPerUser, let oldest = own.min(by: { $0.value.expiresAt < $1.value.expiresAt }) {
                 sessions[oldest.key] = nil

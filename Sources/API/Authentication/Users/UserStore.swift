@@ -41,7 +41,7 @@ package actor UserStore {
             log.error("the local users are lost: restore a backup, or add them again; damaged=\(damaged)")
         }
         try database.execute("PRAGMA secure_delete=ON")
-        try UserTables.prune(database, nowSeconds: nowSeconds)
+        try UserTables.prune(database, nowSeconds: Retention.seconds(nowSeconds))
         var state = State()
         for user in try UserTables.users(database) { state.users[user.id] = user }
         for secret in try UserTables.secrets(database) { state.secrets[secret.digest] = secret }

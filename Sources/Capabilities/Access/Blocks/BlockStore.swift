@@ -24,7 +24,7 @@ package final class BlockStore: Sendable {
         log: @escaping @Sendable (LogLevel, String) -> Void
     ) throws(StorageError) {
         let database = try DatabaseFile.open(path, migrations: BlockDatabase.migrations, nowSeconds: nowSeconds)
-        var found = try BlockDatabase.load(database).filter { $0.isActive(nowSeconds: nowSeconds) }
+        var found = try BlockDatabase.load(database).filter { $0.isActive(nowSeconds: Retention.seconds(nowSeconds)) }
         if let damaged = database.damagedFile {
             let reason = "\(path) was damaged and is now \(damaged); the blocks in it are lost"
             log(.error, "\(reason): this node is isolated until its operator lifts that (meshnode isolate --off)")
@@ -84,7 +84,7 @@ package final class BlockStore: Sendable {
     private func put(_ block: Block, _ nowSeconds: UInt64) -> [Block]? {
         state.withLock { stored in
             let removed = stored.filter {
-                !$0.isActive(nowSeconds: nowSeconds) || $0.kind == block.kind && $0.subject == block.subject
+                !$0.isActive(nowSeconds: Retention.seconds(nowSeconds)) || $0.kind == block.kind && $0.subject == block.subject
             }
             guard stored.count - removed.count < Block.allowed else { return nil }
             stored.removeAll { removed.contains($0) }

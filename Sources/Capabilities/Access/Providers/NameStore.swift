@@ -24,7 +24,7 @@ struct NameStore: Sendable {
             log.error("the users' names are lost, and go to whoever uses them next: damaged=\(damaged)")
         }
         try database.execute("PRAGMA secure_delete=ON")
-        try database.execute("DELETE FROM names WHERE day < \(Int(nowSeconds / 86_400) - Self.keptDays)")
+        try database.execute("DELETE FROM names WHERE day < \(Int(Retention.seconds(nowSeconds) / 86_400) - Self.keptDays)")
         let entries = try NameDatabase.load(database)
         let file = NameDatabase(database: database, thread: thread)
         self.file = file

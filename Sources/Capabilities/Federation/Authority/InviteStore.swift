@@ -1,3 +1,4 @@
+import Base
 import Membership
 import Selection
 import Storage
@@ -90,7 +91,7 @@ actor InviteStore {
     func add(_ invite: Invite) throws(StorageError) {
         try database.transaction { (database) throws(StorageError) in
             var old = try database.prepare("DELETE FROM invites WHERE expiresAt < ?1")
-            try old.bind(1, invite.createdAt - Self.retentionSeconds)
+            try old.bind(1, Retention.seconds(invite.createdAt) - Self.retentionSeconds)
             try old.run()
             var count = try database.prepare("SELECT count(*) FROM invites")
             guard try count.step(), count.integer(0) < Self.maxInvites else {

@@ -1,4 +1,5 @@
 import API
+import Base
 import CLinux
 import Gossip
 import Membership
@@ -79,7 +80,7 @@ package actor TrustService {
     private func run() async {
         while true {
             issuer?.reload(trust.gate)
-            if ledger.expire(now: PeerGate.now) { await applyLedgerChange(bundleChanged: false) }
+            if ledger.expire(now: Retention.seconds(PeerGate.now)) { await applyLedgerChange(bundleChanged: false) }
             pullFromDivergedPeers()
             saveAuthorities()
             renewIfDue()

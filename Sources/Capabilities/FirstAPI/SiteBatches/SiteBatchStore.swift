@@ -1,3 +1,4 @@
+import Base
 import OperatingSystem
 import Selection
 import Storage
@@ -93,7 +94,7 @@ package actor SiteBatchStore {
             try count.bind(1, batch.owner.subject)
             guard try count.step(), count.integer(0) < maxActivePerUser else { return .limitReached }
             try Self.insert(batch, database)
-            try Self.deleteExpired(database, batch.owner.subject, now: batch.createdAt)
+            try Self.deleteExpired(database, batch.owner.subject, now: Retention.seconds(batch.createdAt))
             return .inserted
         }
     }

@@ -1,3 +1,4 @@
+import Base
 import Routing
 import Storage
 
@@ -186,7 +187,7 @@ extension AccountStore {
         return try transaction { (groups, database) throws(StorageError) in
             let count = try Self.rollUp(database, &groups, limits, now: now)
             guard count == 0 else { return true }
-            let day = Int64(now / AccountTables.dayMilliseconds) - Int64(limits.totalDays)
+            let day = Int64(Retention.milliseconds(now) / AccountTables.dayMilliseconds) - Int64(limits.totalDays)
             try database.execute("DELETE FROM totals WHERE day < \(day); DELETE FROM nodeTimes WHERE day < \(day)")
             // Delete whole days: a partial day would look complete.
             try database.execute(
@@ -202,6 +203,7 @@ extension AccountStore {
     static func rollUp(
         _ database: borrowing Database, _ groups: inout AccountGroups, _ limits: Limits, now: UInt64
     ) throws(StorageError) -> Int {
+        let now = Retention.milliseconds(now)
         let span = UInt64(limits.rowDays) * AccountTables.dayMilliseconds
         let oldest = Int64(clamping: now > span ? now - span : 0)
         // IDs increase with each row, so the newest N rows are those above the highest ID minus N.
@@ -283,7 +285,7 @@ extension AccountStore {
             let startedAt = UInt64(clamping: try database.integer("SELECT min(startedAt) FROM spans") ?? 0)
             let age = Int(clamping: now > startedAt ? (now - startedAt) / 1000 : 0)
             for time in times { try Self.recordJobTime(time, age: age, now: now, database) }
-            let oldest = now > Self.jobRetentionMilliseconds ? now - Self.jobRetentionMilliseconds : 0
+            let oldest = max(Retention.milliseconds(now), Self.jobRetentionMilliseconds) - Self.jobRetentionMilliseconds
             try database.execute("DELETE FROM jobs WHERE seenAt < \(oldest)")
         }
     }

@@ -132,6 +132,7 @@ actor ProvenanceStore {
     private static func trim(_ database: borrowing Database, _ limits: Limits, newest: Int64, now: UInt64)
         throws(StorageError)
     {
+        let now = Retention.milliseconds(now)
         let span = UInt64(max(0, limits.days)) * 86_400_000
         let (first, since) = (newest - Int64(max(0, limits.count)), Int64(clamping: now > span ? now - span : 0))
         while true {

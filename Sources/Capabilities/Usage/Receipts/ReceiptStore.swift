@@ -1,3 +1,4 @@
+import Base
 import Storage
 
 /// Persists receipts in `receipts.db`, limited by count, size and age. Runs on the storage thread.
@@ -129,6 +130,7 @@ package actor ReceiptStore {
     private static func trim(
         _ database: borrowing Database, _ totals: inout Totals, _ limits: Limits, now: UInt64
     ) throws(StorageError) {
+        let now = Retention.milliseconds(now)
         let span = UInt64(max(0, limits.days)) * 86_400_000
         let tooOld = "at < \(Int64(clamping: now > span ? now - span : 0))"
         let old = try count(database, where: tooOld)

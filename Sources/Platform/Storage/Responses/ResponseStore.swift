@@ -1,3 +1,5 @@
+import Base
+
 /// Stores the responses that users asked to store, in `responses.db`, limited by age and by count and size per user. Deleted content is
 /// overwritten. Runs on the storage thread.
 public actor ResponseStore {
@@ -67,7 +69,7 @@ public actor ResponseStore {
     ) throws(StorageError) -> Opened {
         let database = try DatabaseFile.open(path, migrations: migrations, nowSeconds: now)
         _ = try database.transaction { (database) throws(StorageError) in
-            try remove(where: isExpired, "\(oldest(limits, now))", database)
+            try remove(where: isExpired, "\(oldest(limits, Retention.seconds(now)))", database)
         }
         // The node may also have ended before it had erased what it deleted last.
         _ = try database.truncateLog()
@@ -201,7 +203,7 @@ public actor ResponseStore {
     ///
     /// - Parameter now: seconds since 1970.
     public func expire(now: UInt64) throws(StorageError) {
-        _ = try delete(where: Self.isExpired, "\(Self.oldest(limits, now))")
+        _ = try delete(where: Self.isExpired, "\(Self.oldest(limits, Retention.seconds(now)))")
     }
 
     // MARK: Deletion
