@@ -109,7 +109,7 @@ package final class BatchManager: Sendable {
         for job in waitingRoom.waitingBatches.compactMap(find) where job.refreshCreator() {
             try? await store.write(job)
         }
-        await expire(now: wallSeconds())
+        await expire(now: Retention.seconds(wallSeconds()))
         return jobs.count
     }
 
