@@ -82,6 +82,16 @@ package struct NodeProblem: Sendable {
     package let advice: String
     /// The models whose loss it explains, if they are lost. They then get no findings of their own.
     package let models: [String]
+    /// The site of `node`, if that is another.
+    package var site: String?
+    package var separation = Separation.none
+
+    /// The nodes whose absence it explains. They then get no findings of their own.
+    package enum Separation: Sendable {
+        case none, ofThatNode, ofAllOthers
+        /// It explains only that the node's certificate has expired, which may pass.
+        case expiry
+    }
 
     package init(_ name: String, at node: String, _ what: String, advice: String, models: [String] = []) {
         self.models = models

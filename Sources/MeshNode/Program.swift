@@ -130,6 +130,7 @@ struct Program {
             case .auditList: try AuditListCommand.run(invocation)
             case .auditVerify: try AuditVerifyCommand.run(invocation)
             case .federationMembers: try MembersCommand.run(invocation)
+            case .federationReach: try ReachCommand.run(invocation)
             case .federationRenew: try RenewCommand.run(invocation)
             case .federationRevoke: try RevokeCommand.run(invocation)
             case .federationRollover: try RolloverCommand.run(invocation)

@@ -46,6 +46,7 @@ OTHER_ROUTES = {
     "The federation": """
         GET /mesh/topology, GET /mesh/health, GET /mesh/history, GET /mesh/events, GET /mesh/federation,
         POST /mesh/federation/statements, POST /mesh/federation/revoke, POST /mesh/federation/renew,
+        POST /mesh/federation/reach,
         GET /mesh/federation/invites, POST /mesh/federation/invites, DELETE /mesh/federation/invites/{id}""",
     "Pages": """
         GET /mesh/console, GET /mesh/console/{file}, GET /page, GET /page/files/{file}, GET /page/site,

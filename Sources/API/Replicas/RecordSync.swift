@@ -130,7 +130,8 @@ package final class RecordSync: Sendable {
 
     private func succeeds(_ work: @Sendable @concurrent () async throws(StorageError) -> Void) async -> Bool {
         do throws(StorageError) { try await concurrently(work) } catch {
-            log.warnThrottled("replicated records", "what the replicas share cannot be saved: reason=\(error.message)")
+            log.finding(.storage).warnThrottled(
+                "replicated records", "what the replicas share cannot be saved: reason=\(error.message)")
             return false
         }
         return true

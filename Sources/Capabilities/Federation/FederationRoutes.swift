@@ -1,6 +1,7 @@
 import API
 import APITypes
 import Base
+import Configuration
 import NodeCore
 import OperatingSystem
 import Storage
@@ -30,11 +31,18 @@ extension FederationCapability {
             .init(
                 .federation, "Renew this node's certificate now",
                 response: ["renewed": .boolean, "issuedBy": .text, "certificateExpires": .time]))
+        registry.route(
+            "federationReach", .post, "/mesh/federation/reach", role: .operate, handler: reachNode,
+            .init(
+                .federation, "Contact another node at its new address",
+                body: .init(schema: ["address": .text], example: #"{"address":"192.0.2.7:8201"}"#),
+                response: ["reached": .boolean]))
     }
 
     /// Maximum size of a body of statements. One statement is at most 256 KiB, and a federation has many.
     private static let maxStatementsBytes = 8 << 20
     private static let maxRevocationBytes = 65_536
+    private static let maxReachBytes = 1024
 
     private struct RevocationRequest: Decodable {
         var site: String
@@ -76,6 +84,20 @@ extension FederationCapability {
                 $0.field("site", request.site)
                 $0.field("node", request.node)
             })
+    }
+
+    /// `POST /mesh/federation/reach`: `{"address"}`.
+    func reachNode(_ call: HTTPCall) async throws(APIError) {
+        let body = try await call.body(limit: Self.maxReachBytes)
+        guard let text = JSONCoding.decode([String: String].self, body)?["address"] else {
+            throw APIError(400, code: "invalid_json", #"send {"address":"HOST:PORT"}"#)
+        }
+        guard let address = HostAndPort(text), address.port > 0 else {
+            throw .invalidParameter("address", "\(Quoting.excerpt(text)) is not an address: expected HOST:PORT")
+        }
+        audit.record(.operator, actor: call.actor, subject: "node", detail: "contacts \(address)")
+        try await trustService.reach(address)
+        await call.json(#"{"reached":true}"#)
     }
 
     /// `POST /mesh/federation/renew`.

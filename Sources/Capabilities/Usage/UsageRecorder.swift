@@ -59,7 +59,7 @@ package struct UsageRecorder: Sendable {
                 federation: configuration.federation, me: NodeID(site: configuration.site, node: configuration.node),
                 journal: journal, thread: thread, log: { log.warnThrottled("records of requests", $0) })
         } catch {
-            log.warning("provenance records are unavailable: \(error.message)")
+            log.finding(.disabledStore).warning("provenance records are unavailable: \(error.message)")
             return nil
         }
     }

@@ -60,20 +60,41 @@ package enum JoinCommand {
             throw CommandFailure(
                 exitCode: 1, message: error.message + (error.isRetryable ? "; the same command tries again" : ""))
         } catch { throw CommandFailure(exitCode: 1, message: "\(error)") }
+        let response = outcome.response.withNamedSeed
         if let move = target.move {
-            return try move.finish(outcome.response, local: outcome.localAddress, statementsFile: target.statementsFile)
+            return try move.finish(response, local: outcome.localAddress, statementsFile: target.statementsFile)
         }
-        guard !folder.isComplete else { return try finishReplacing(folder) }
+        guard !folder.isComplete else {
+            try finishReplacing(folder, isTakenUp: true)
+            return announce(token.address, to: folder, invocation)
+        }
         try NodeSetup(
-            folder: folder, response: outcome.response,
+            folder: folder, response: response,
             addresses: try NodeAddresses(invocation, local: outcome.localAddress),
             detected: detected, relays: invocation.list(.carrier) ?? [], proxy: proxy
         ).finish(invocation)
     }
 
-    private static func finishReplacing(_ folder: JoinFolder) throws(CommandFailure) {
+    /// - Parameter isTakenUp: whether the old certificate has expired, so that a running node looks for a new one.
+    private static func finishReplacing(_ folder: JoinFolder, isTakenUp: Bool) throws(CommandFailure) {
         try PackagedService.transferOwnership(folder)
-        Output.write("\(folder.certificateFile) is replaced; restart the node\n")
+        let next = isTakenUp ? "the node keeps its settings and data, and needs no restart" : "restart the node"
+        Output.write("\(folder.certificateFile) is replaced; \(next)\n")
+    }
+
+    /// The authority may have moved since the node last heard of it. If this fails, `meshnode federation reach` does the same.
+    private static func announce(_ address: String, to folder: JoinFolder, _ invocation: Invocation) {
+        let path = folder.configurationFile
+        guard let configuration = try? ConfigurationLoader.read(path),
+            !configuration.seeds.map(\.description).contains(address)
+        else { return }
+        if let client = RunningNode(configuration, path: path, invocation)?.client {
+            // The authority refuses the old certificate, which the node has for another moment.
+            _ = Blocking.wait(seconds: 5) { (try? client.post("/mesh/federation/reach", ["address": address])) != nil }
+        } else if var editor = try? NodeFileEditor(locking: path) {
+            try? editor.put(Quoting.json(address), at: nil, inList: "seeds")
+            try? editor.save()
+        }
     }
 
     private static func tokenText(_ invocation: Invocation) throws(CommandFailure) -> String {
@@ -141,7 +162,7 @@ package enum JoinCommand {
         if let move = target.move {
             return try move.finish(response, local: NodeAddresses.outboundAddress, statementsFile: target.statementsFile)
         }
-        guard !folder.isComplete else { return try finishReplacing(folder) }
+        guard !folder.isComplete else { return try finishReplacing(folder, isTakenUp: false) }
         try NodeSetup(
             folder: folder, response: response,
             addresses: try NodeAddresses(invocation, local: NodeAddresses.outboundAddress),
@@ -186,5 +207,23 @@ extension JoinFolder {
         try PublicFile.write(rootsFile, ledger.bundle.roots.flatMap(\.pem))
         try PublicFile.write(statementsFile, StatementStore.content(ledger.held.map(\.token)))
         try leaf.write(pemFile: certificateFile, issuers: Array(chain.dropFirst()))
+    }
+}
+
+extension JoinResponse {
+    private static let maxHostNames = 4
+
+    /// With the authority also under its host name, if this machine finds it by that. The name outlasts its address.
+    fileprivate var withNamedSeed: JoinResponse {
+        guard let seed = seeds.first.flatMap({ HostAndPort($0) }), HostAndPort.isAddress(seed.host),
+            !SharedNames.isLoopback(seed.host), seeds.count < Self.maxSeeds
+        else { return self }
+        let names = (hostNames ?? []).prefix(Self.maxHostNames).filter {
+            Names.isFederation($0) && !HostAndPort.isAddress($0)
+        }
+        guard let name = names.first(where: { MachineNames.addresses(of: $0).contains(seed.host) }) else { return self }
+        var response = self
+        response.seeds.insert(HostAndPort(host: name, port: seed.port).description, at: 0)
+        return response
     }
 }

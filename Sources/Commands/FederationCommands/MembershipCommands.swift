@@ -4,6 +4,7 @@ import CommandLine
 import Configuration
 import Membership
 import OperatingSystem
+import Transport
 import Trust
 
 /// `meshnode federation members`: lists the federation's members, their certificates, and revocations.
@@ -50,6 +51,21 @@ package enum RenewCommand {
         let renewed = try decode(Renewed.self, body)
         Output.write(
             "renewed by \(Quoting.cut(renewed.issuedBy)), valid until \(Quoting.cut(renewed.certificateExpires))\n")
+    }
+}
+
+/// `meshnode federation reach HOST:PORT`: has a node contact another at an address that it does not know.
+package enum ReachCommand {
+    package static func run(_ invocation: Invocation) throws(CommandFailure) {
+        let text = invocation.positional(CommandSpecification.meshAddress) ?? ""
+        guard let address = HostAndPort(text), address.port > 0 else {
+            throw CommandFailure(
+                exitCode: 2,
+                message: "\(Quoting.excerpt(text)) is not an address: expected HOST:PORT, such as 192.0.2.7:8201")
+        }
+        let body = try NodeClient(invocation).post("/mesh/federation/reach", ["address": address.description])
+        if invocation.flag(.json) { return Output.writeLine(body) }
+        Output.write("a node answers at \(address); meshnode status shows it within seconds\n")
     }
 }
 

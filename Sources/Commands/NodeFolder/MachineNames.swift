@@ -31,10 +31,30 @@ package enum MachineNames {
         }
     }
 
+    /// The addresses to which a name resolves on this machine.
+    package static func addresses(of name: String) -> [String] {
+        var found: UnsafeMutablePointer<addrinfo>?
+        guard getaddrinfo(name, nil, nil, &found) == 0, let found else { return [] }
+        defer { freeaddrinfo(found) }
+        return sequence(first: found) { $0.pointee.ai_next }.compactMap { text(of: $0.pointee.ai_addr) }
+    }
+
+    /// Nil unless it is an IPv4 or IPv6 address. One that is link-local has its interface behind it.
+    private static func text(of address: UnsafeMutablePointer<sockaddr>?) -> String? {
+        guard let address, [AF_INET, AF_INET6].contains(Int32(address.pointee.sa_family)) else { return nil }
+        let isVersion4 = Int32(address.pointee.sa_family) == AF_INET
+        let length = isVersion4 ? MemoryLayout<sockaddr_in>.size : MemoryLayout<sockaddr_in6>.size
+        var host = [CChar](repeating: 0, count: Int(NI_MAXHOST))
+        guard getnameinfo(address, socklen_t(length), &host, socklen_t(host.count), nil, 0, NI_NUMERICHOST) == 0 else {
+            return nil
+        }
+        return String(decoding: host.prefix { $0 != 0 }.map(UInt8.init(bitPattern:)), as: UTF8.self)
+    }
+
     /// Leaves room for the suffix of the federation's name.
     private static let maxLabelBytes = 48
 
-    private static var hostNames: [String] {
+    package static var hostNames: [String] {
         guard let given = NodeName.hostName?.lowercased(), let short = NodeName.machine?.lowercased(), short != "localhost"
         else { return [] }
         let qualified = [given, canonicalName(of: given)].compactMap(\.self).filter {
@@ -66,15 +86,14 @@ package enum MachineNames {
         ([NodeAddresses.outboundAddress] + interfaceAddresses).first { !$0.hasPrefix("127.") }
     }
 
-    package static var interfaceAddresses: [String] {
+    /// The IPv4 addresses.
+    package static var interfaceAddresses: [String] { allInterfaceAddresses.filter { !$0.contains(":") } }
+
+    static var allInterfaceAddresses: [String] {
         var first: UnsafeMutablePointer<ifaddrs>?
         guard getifaddrs(&first) == 0, let first else { return [] }
         defer { freeifaddrs(first) }
-        return sequence(first: first) { $0.pointee.ifa_next }.compactMap { interface in
-            guard let address = interface.pointee.ifa_addr, Int32(address.pointee.sa_family) == AF_INET else { return nil }
-            let number = UnsafeRawPointer(address).load(as: sockaddr_in.self).sin_addr.s_addr
-            return withUnsafeBytes(of: number) { $0.map(String.init).joined(separator: ".") }
-        }
+        return sequence(first: first) { $0.pointee.ifa_next }.compactMap { text(of: $0.pointee.ifa_addr) }
     }
 }
 

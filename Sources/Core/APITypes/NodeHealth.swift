@@ -24,6 +24,8 @@ package struct NodeHealth: Codable, Sendable, Equatable {
     package var overdueWaits: [OverdueWait]?
     /// Whether peers have tried to connect to it and none has succeeded.
     package var isUnreachable: Bool?
+    /// Whether a second machine runs under its name.
+    package var hasTwin: Bool?
     /// When and why it was revoked. Only the asking node can say so: no other gets an answer from it.
     package var revocation: String?
     /// Nodes with excessive clock skew, and how many seconds each is ahead.
@@ -88,4 +90,10 @@ package struct NodeHealth: Codable, Sendable, Equatable {
 
 extension Decision.Place {
     package var name: String { "\(federation.map { "\($0):" } ?? "")\(site)/\(node)" }
+}
+
+/// The reasons for a model's state that lie with Globus, and not with its server.
+package enum GlobusFault {
+    package static let outage = "Globus Compute is not available"
+    package static let refusal = "Globus Compute does not report on its endpoint"
 }

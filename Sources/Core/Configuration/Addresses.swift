@@ -106,3 +106,15 @@ extension AddressRange {
         self.init(description: text, block: block)
     }
 }
+
+/// The loss of the numeric address at which a node's file has its mesh port.
+package struct AddressChange: Equatable, Sendable {
+    package let former: HostAndPort
+    /// Nil while the machine has no address to take its place.
+    package let current: HostAndPort?
+
+    package init(former: HostAndPort, current: HostAndPort?) {
+        self.former = former
+        self.current = current
+    }
+}

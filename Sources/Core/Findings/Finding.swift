@@ -25,6 +25,8 @@ package struct Finding: Codable, Equatable, Sendable {
     package var lostModels: [String]?
     /// Whether it says only that a model is down to its last site, or to none.
     var lacksSites: Bool?
+    /// Whether it says only that a node does not answer.
+    var isAbsence: Bool?
     /// When the problem began, in RFC 3339 format.
     package var since: String?
     /// Requests that failed because of it in the last 15 minutes, or that have waited. `users` counts the users affected.

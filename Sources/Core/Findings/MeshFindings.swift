@@ -59,6 +59,8 @@ package struct MeshFindings {
 
     // MARK: Nodes and links
 
+    private static let adviceIfLost = "check that the machine and meshnode are running, and read meshnode status there"
+
     /// To a revoked node all others look lost.
     private var membership: [Finding] {
         guard let own = health.nodes.first, let reason = own.revoked else { return nodes + forgottenNodes + links }
@@ -76,9 +78,11 @@ package struct MeshFindings {
                     .about(site: site, node: node, since: since(site, node), alert: level == .fail ? .nodeLost : nil)
             }
             switch member.node.state {
-            case "dead": return finding(.fail, "dead", "check that the machine and meshnode are running")
-            case "unreachable": return finding(.fail, "unreachable", "check the machine and the network: meshnode doctor")
-            case "suspect": return finding(.warn, "slow to respond", "it will recover or be dropped within seconds")
+            case "dead": return finding(.fail, "dead", Self.adviceIfLost).ofAbsence
+            case "unreachable":
+                return finding(.fail, "unreachable", "check the machine and the network: meshnode doctor").ofAbsence
+            case "suspect":
+                return finding(.warn, "slow to respond", "it will recover or be dropped within seconds").ofAbsence
             case "alive" where member.node.draining:
                 return finding(.warn, "draining", "no requests are sent there until: meshnode undrain")
             default: return nil
@@ -98,9 +102,8 @@ package struct MeshFindings {
                 let seconds = Timestamp.seconds(last.at), now - seconds < 7 * 86_400
             else { return nil }
             return Finding.warn(
-                "node", "\(last.site)/\(last.node) was lost and has not returned",
-                "check that the machine and meshnode are running"
-            ).about(site: last.site, node: last.node, since: since(last.site, last.node))
+                "node", "\(last.site)/\(last.node) was lost and has not returned", Self.adviceIfLost
+            ).about(site: last.site, node: last.node, since: since(last.site, last.node)).ofAbsence
         }.sorted { $0.what < $1.what }
     }
 
@@ -163,6 +166,12 @@ package struct MeshFindings {
                     .fail(
                         "link", "other nodes cannot reach \(node.name), so its models serve its own users only",
                         NodeHealth.adviceIfUnreachable))
+            }
+            if node.twin == true {
+                findings.append(
+                    .fail(
+                        "node", "two machines run as \(node.name), as after restoring one backup twice",
+                        "stop one of them; to keep it, let it join as a new node, in an empty folder"))
             }
             if node.isolated == true {
                 findings.append(
@@ -392,10 +401,14 @@ extension MeshFindings {
     }
 
     private static func advice(onFailure reason: String) -> String {
+        if let advice = advice(onGlobus: reason) { return advice }
         if reason.contains("is not started for") { return "ask that site's operator to add your site to start.sites" }
         let isAboutStart = ["asked to start it", "job", "is being started", "the model is"].contains(where: reason.contains)
         if isAboutStart { return "ask that site's operator; meshnode jobs and the log there say more" }
         if reason.hasPrefix("interrupted") { return "a server or its job has ended: the log at that site says why" }
+        if ["the node is ", "the node has left", "cannot connect"].contains(where: reason.contains) {
+            return "a node or a server could not be reached; each request: meshnode receipts --outcome failed"
+        }
         return "add servers if it is full; else: meshnode receipts --outcome failed"
     }
 
@@ -417,7 +430,7 @@ extension MeshFindings {
             "site",
             "\(site) failed \(sum.failedAttempts) of \(sum.attempts) attempts for \(models.map(\.model).listed) "
                 + "in the last 15 minutes, \(impact): \(sum.reason ?? "no reason is known")",
-            "check its server; until it is fixed, run meshnode drain there"
+            sum.reason.flatMap(Self.advice(onGlobus:)) ?? "check its server; until it is fixed, run meshnode drain there"
         ).about(site: site, model: models.count == 1 ? models[0].model : nil, since: sum.sinceText, alert: .siteFails)
             .affecting(sum)
     }
@@ -438,6 +451,12 @@ extension Finding {
     fileprivate var lackingSites: Finding {
         var copy = self
         copy.lacksSites = true
+        return copy
+    }
+
+    fileprivate var ofAbsence: Finding {
+        var copy = self
+        copy.isAbsence = true
         return copy
     }
 

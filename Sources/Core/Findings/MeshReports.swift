@@ -112,6 +112,7 @@ package struct HealthResponse: Decodable {
         package var heldEntries: Int?
         package var globusQueueSeconds: Double?
         var isolated: Bool?
+        var twin: Bool?
         var revoked: String?
         var refusedConnections: Int?
         var modelsBeyondRecord: Int?

@@ -30,7 +30,7 @@ package struct GenerationStore: Sendable {
         do {
             try SecretFile.write(path, Array(String(generation).utf8))
         } catch {
-            log.error("the generation could not be stored, a restart may have to raise it: \(error)")
+            log.finding(.storage).error("the generation could not be stored, a restart may have to raise it: \(error)")
         }
     }
 

@@ -52,6 +52,8 @@ package struct JoinResponse: Codable, Sendable {
     package var statements: [String]
     /// Mesh addresses of nodes, `HOST:PORT`.
     package var seeds: [String]
+    /// The host names of the machine at the first seed. Nil from releases up to 0.4.0.
+    package var hostNames: [String]?
 
     package init(
         federation: String, site: String, node: String, certificates: [String], roots: [String], statements: [String],

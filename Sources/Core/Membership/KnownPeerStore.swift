@@ -121,7 +121,7 @@ package actor KnownPeerStore {
             WHERE (heardAt >= ?1 OR state = '\(goneState)') AND heardAt <= ?3
             ORDER BY state = 'alive' DESC, heardAt DESC, site, node LIMIT ?2
             """)
-        try rows.bind(1, now - keptSeconds)
+        try rows.bind(1, Retention.seconds(now) - keptSeconds)
         try rows.bind(2, Int64(maxNodes))
         try rows.bind(3, now + maxFutureSeconds)
         var found: [Node] = []

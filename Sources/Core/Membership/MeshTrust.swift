@@ -103,6 +103,20 @@ package final class MeshTrust: Sendable {
             throw TrustError(.unusableCertificate, "the certificate that was issued cannot be used: \(error)")
         }
         try files.commit(identity)
+        try activate(identity)
+    }
+
+    /// Activates a valid certificate that a command has put in the place of this node's.
+    ///
+    /// - Returns: whether there was one.
+    package func adoptReplacedCertificate() -> Bool {
+        guard let identity = try? files.load(), identity.certificate.der != current.certificate.der,
+            (try? Self.check(identity, me, gate.current)) != nil
+        else { return false }
+        return (try? activate(identity)) != nil
+    }
+
+    private func activate(_ identity: IdentityFiles.Identity) throws(TrustError) {
         let key = IdentityKey(key: identity.key, certificate: identity.certificate)
         snapshot.withLock { $0 = Snapshot(identity: identity, keys: [key] + $0.keys.prefix(Self.maxCachedKeys - 1)) }
         try swapContexts()

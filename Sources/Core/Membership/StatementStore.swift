@@ -49,7 +49,7 @@ package struct StatementStore: Sendable {
         let all = bundles.suffix(Self.maxBundles - 1) + current + others
         do throws(TrustError) {
             try PublicFile.write(path, Self.content(Array(all)))
-        } catch { log.error("the federation operator's statements could not be stored: \(error)") }
+        } catch { log.finding(.storage).error("the federation operator's statements could not be stored: \(error)") }
     }
 
     /// The file content for these statements. It has at least a newline, because an empty file indicates damage.
@@ -62,7 +62,7 @@ package struct StatementStore: Sendable {
         do throws(TrustError) {
             return try PublicFile.read(path, maximumBytes: Self.maximumBytes).split(separator: Self.newline).map(Array.init)
         } catch {
-            log.warning("the federation operator's stored statements cannot be read: \(error)")
+            log.finding(.storage).warning("the federation operator's stored statements cannot be read: \(error)")
             return []
         }
     }

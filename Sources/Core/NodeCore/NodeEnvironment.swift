@@ -2,6 +2,7 @@ import Base
 import Configuration
 import Glibc
 import Gossip
+import Membership
 import OperatingSystem
 import Storage
 import Transport
@@ -20,6 +21,10 @@ package final class NodeEnvironment: Sendable {
     /// Both are nil unless the node is one of its site's replicas.
     package let siteSecret: SiteSecret?
     package let records: RecordLog?
+    /// Nil unless this machine has lost the address that the node's file names.
+    package let addressChange = Snapshot<AddressChange?>(nil)
+    /// Whether the state directory is that of an earlier run.
+    package let hasRunBefore: Bool
     private let syslog: SyslogSink?
     private let retentionClock: RetentionClockFile
 
@@ -27,6 +32,7 @@ package final class NodeEnvironment: Sendable {
     package init(_ configuration: NodeConfiguration, log: Logger) throws(CommandFailure) {
         (self.configuration, self.log) = (configuration, log)
         me = NodeID(site: configuration.site, node: configuration.node)
+        hasRunBefore = GenerationStore.stored(in: configuration.stateDirectory) != nil
         retentionClock = RetentionClockFile(directory: configuration.stateDirectory, log: log)
         retentionClock.start()
         let disk = StorageThread()

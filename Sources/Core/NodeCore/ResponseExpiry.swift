@@ -21,7 +21,7 @@ extension ResponseStore {
             ResponseExpiry(opened.store, loop: loop, log: log).start()
             return opened.store
         } catch {
-            log.warning("responses cannot be stored: \(error.message)")
+            log.finding(.disabledStore).warning("responses cannot be stored: \(error.message)")
             return nil
         }
     }
@@ -52,7 +52,9 @@ actor ResponseExpiry {
             await alarm.sleep(nanoseconds: Self.tickNanoseconds)
             do throws(StorageError) {
                 try await store.expire(now: wallSeconds())
-            } catch { log.warnThrottled("expired responses", "old responses cannot be deleted: \(error.message)") }
+            } catch {
+                log.finding(.storage).warnThrottled("expired responses", "old responses cannot be deleted: \(error.message)")
+            }
         }
     }
 }

@@ -41,7 +41,8 @@ final class RetentionClockFile: Sendable {
     func save() {
         guard let bytes = JSONCoding.encode(advance()) else { return }
         do throws(TrustError) { try SecretFile.write(path, bytes) } catch {
-            log.warnThrottled("clock", "the node's time cannot be saved, so old data is deleted later: \(error)")
+            log.finding(.storage).warnThrottled(
+                "clock", "the node's time cannot be saved, so old data is deleted later: \(error)")
         }
     }
 

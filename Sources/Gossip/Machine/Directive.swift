@@ -48,6 +48,8 @@ public enum Notice: Sendable, Equatable {
     case wrongNode(expected: NodeID, found: NodeID)
     /// A peer held a newer generation of this node (restored state, a clock set back, or a second node with the same name).
     case generationRaised(from: UInt64, to: UInt64)
+    /// A valid record in this node's name is not of this run. That happens once after a restore, and again and again beside a copy.
+    case signedElsewhere
     /// Our own record could not be published.
     case notPublished(RecordKind, reason: String)
     /// More than half of the peers look dead. Verdicts are suspended until that ends or `doubtSeconds` pass.

@@ -111,6 +111,21 @@ extension GossipMachine {
 
     // MARK: - Seeds
 
+    private static let maxAddedSeeds = 16
+
+    /// Adds a seed, in place of the oldest that was added if there are too many.
+    public mutating func addSeed(_ address: String) {
+        if let known = seeds.firstIndex(where: { $0.address == address }) {
+            seeds[known].node = nil
+            seeds[known].isRemembered = false
+            return
+        }
+        if seeds.count(where: \.isAdded) >= Self.maxAddedSeeds, let oldest = seeds.firstIndex(where: \.isAdded) {
+            seeds.remove(at: oldest)
+        }
+        seeds.append(Seed(address: address, isAdded: true))
+    }
+
     private mutating func probeSeeds(_ count: Int) {
         let isAlone = nodes.live.isEmpty
         let busy = pending.values.map(\.contact.address)

@@ -210,6 +210,7 @@ extension GossipMachine {
         if let held = nodes[myHash]?[record.body.kind]?.record, record.version <= held.version {
             guard record.version == held.version, record != held else { return }
         }
+        directives.append(.log(.signedElsewhere))
         raiseGeneration(above: record.version.generation, authority)
     }
 

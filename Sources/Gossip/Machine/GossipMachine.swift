@@ -262,6 +262,8 @@ struct Seed: Sendable {
     var node: NodeID?
     /// Whether the address is from the last known mesh. Such seeds are tried only while no peer is alive.
     var isRemembered = false
+    /// Whether it was learned while the node runs.
+    var isAdded = false
 }
 
 /// An outgoing exchange that is in flight.

@@ -47,13 +47,15 @@ final class APICertificate: Sendable {
         do {
             let new = try APISecurity(old.settings, stateDirectory: stateDirectory)
             guard !new.isOutdated else {
-                return log.warnThrottled("api certificate", "the API's certificate cannot be renewed yet")
+                return log.finding(.apiCertificate).warnThrottled(
+                    "api certificate", "the API's certificate cannot be renewed yet")
             }
             use(new)
             log.info("the API port now presents the certificate in \(old.settings.files?.certificateFile ?? stateDirectory)")
         } catch {
             // The certificate and the key may not be replaced at the same moment.
-            log.warnThrottled("api certificate", "the API's new certificate is not used yet: \(error)")
+            log.finding(.apiCertificate).warnThrottled(
+                "api certificate", "the API's new certificate is not used yet: \(error)")
         }
     }
 

@@ -19,6 +19,7 @@ import Schedulers
 import StateCommands
 import Storage
 import Transport
+import Trust
 
 /// `meshnode serve --config node.json5`: runs one node until a signal ends it.
 enum ServeCommand {
@@ -53,8 +54,14 @@ final class Node {
     private let backends: BackendsCapability
     private let replication: ReplicationCapability
     private let reloads = ReloadRequests()
-    /// The active configuration.
+    /// The active settings as the file has them, and with this machine's present address.
+    private var written: NodeConfiguration
     private var configuration: NodeConfiguration
+    private var follower: AddressFollower
+    private var nextAddressCheckAt: UInt64 = 0
+    /// The addresses at which the mesh port listens.
+    private var meshAddresses: Set<ListenAddress>
+    private let uncertifiedHost: Snapshot<String?>
     private var pendingRestart: PendingRestart?
     /// Keeps other processes out of the state directory.
     private let directoryLock: FileLock
@@ -64,7 +71,12 @@ final class Node {
     /// Assembles and starts a node. It is listening when this returns.
     ///
     /// - Throws: a failure with exit code 1 that names what cannot be used.
-    init(_ configuration: NodeConfiguration) throws(CommandFailure) {
+    init(_ written: NodeConfiguration) throws(CommandFailure) {
+        self.written = written
+        follower = AddressFollower(stateDirectory: written.stateDirectory)
+        let configuration = follower.apply(to: written)
+        meshAddresses = [configuration.listen.mesh]
+        uncertifiedHost = Snapshot(configuration.uncertifiedAPIHost)
         let log = Logger(
             level: LogLevel(configuration.log.level), json: configuration.log.format == .json,
             source: "\(configuration.site)/\(configuration.node)")
@@ -87,6 +99,11 @@ final class Node {
         var registry = list.registry
         ports.register(in: &registry)
         reloads.register(in: &registry)
+        registry.problems.append { [uncertifiedHost] in
+            guard let host = uncertifiedHost.current else { return [] }
+            let what = "the API's certificate is not for \(host), so clients refuse it"
+            return [NodeProblem("certificate", at: configuration.node, what, advice: "meshnode hostname \(host)")]
+        }
         let server = APIServer(api, registry)
         let meshPort = parts.meshPort(list.federation, attachments: list.jobs.attachments, routes: registry.peerRoutes)
         if changesFederation { list.jobs.cancelJobsOfFormerFederation() }
@@ -101,6 +118,7 @@ final class Node {
         }
         for warning in stateWarnings { log.warning(warning) }
         announceAddress()
+        noteAddressChange()
         list.mesh.maintainLinks(meshService)
         if changesFederation, let notice = DepartureNotice(pendingFor: configuration) { deliver(notice) }
         log.info(
@@ -121,8 +139,10 @@ final class Node {
             }
             if heartbeat.isDue() { manager.notify(.alive) }
             if pendingRestart?.isDue(environment.workers) == true { return try restart(under: manager) }
+            followAddress()
             let isPolling = !isReady || pendingRestart != nil
-            switch Signals.wait(milliseconds: isPolling ? Self.pollMilliseconds : heartbeat.milliseconds) {
+            let pause = min(heartbeat.milliseconds ?? .max, Self.addressCheckMilliseconds)
+            switch Signals.wait(milliseconds: isPolling ? Self.pollMilliseconds : pause) {
             case SIGINT, SIGTERM:
                 manager.notify(.stopping, "ends \(api.inFlightCount) requests in flight")
                 pendingRestart = nil
@@ -164,6 +184,37 @@ final class Node {
         Task { [mesh] in await mesh.update { $0.api = url } }
     }
 
+    // MARK: A new address
+
+    private static let addressCheckMilliseconds = 2000
+
+    private func followAddress() {
+        guard mesh_monotonic_ns() >= nextAddressCheckAt, pendingRestart == nil else { return }
+        nextAddressCheckAt = mesh_monotonic_ns() + UInt64(Self.addressCheckMilliseconds) * 1_000_000
+        let next = follower.apply(to: written)
+        guard next.listen.mesh != configuration.listen.mesh || next.advertise.mesh != configuration.advertise.mesh else {
+            return noteAddressChange()
+        }
+        do throws(CommandFailure) { try activate(next) } catch {
+            return log.warnThrottled("address", "the node cannot move to this machine's new address: \(error.message)")
+        }
+        // Connections from the lost address would only time out.
+        for worker in environment.workers {
+            Task { await worker.endConnections(TransportError(.cancelled, "this node has a new address")) { $0 is NodeID } }
+        }
+    }
+
+    private func noteAddressChange() {
+        do throws(TrustError) { try follower.save() } catch {
+            log.finding(.storage).warnThrottled("address file", "this machine's address cannot be saved: \(error)")
+        }
+        guard follower.change != environment.addressChange.current else { return }
+        environment.addressChange.replace(with: follower.change)
+        guard let change = follower.change else { return }
+        log.warning(
+            "this machine has lost the node's address: was=\(change.former.host) now=\(change.current?.host ?? "none")")
+    }
+
     /// `federation leave` does this too, unless it was interrupted or could not restart the node.
     private func deliver(_ notice: DepartureNotice) {
         Task { [configuration, log, worker = environment.workers[0]] in
@@ -180,24 +231,16 @@ final class Node {
     private func reload(_ path: String) -> Result<ReloadOutcome, CommandFailure> {
         do throws(CommandFailure) {
             let file = try ConfigurationLoader.read(path, validatingFiles: true)
-            let change = ConfigurationChange(from: configuration, to: file)
-            pendingRestart = PendingRestart(from: configuration, to: file, sockets: ports.sockets)
+            let change = ConfigurationChange(from: written, to: file)
+            var preview = follower
+            pendingRestart = PendingRestart(from: configuration, to: preview.apply(to: file), sockets: ports.sockets)
             guard pendingRestart == nil else {
                 log.info("restarting once the running requests have ended: federation=\(file.federation)")
                 return .success(
                     ReloadOutcome(applied: [], waiting: change.applied + change.waiting, warnings: [], restarts: true))
             }
-            let next = change.next
-            var steps = [try ports.prepareReload(next), try environment.prepareReload()]
-            for capability in capabilities { steps.append(try capability.prepareReload(next)) }
-            // This comes last of all that can fail, because it cannot be undone.
-            if next.listen.mesh != configuration.listen.mesh { try widenMesh(to: next) }
-            // A log level that an operator set at run time is preserved, unless the file changes the level.
-            if next.log.level != configuration.log.level { log.level = LogLevel(next.log.level) }
-            log.setFormat(isJSON: next.log.format == .json)
-            for apply in steps { apply() }
-            configuration = next
-            announceAddress()
+            try activate(follower.apply(to: change.next))
+            written = change.next
             // Whoever has asked for the reload may send a request for a new model as soon as it is answered.
             Blocking.run { [backends] in await backends.publishModels() }
             return .success(report(change))
@@ -208,9 +251,29 @@ final class Node {
         }
     }
 
-    private func widenMesh(to next: NodeConfiguration) throws(CommandFailure) {
-        try ports.widenMesh(to: next.listen.mesh, for: meshService)
-        guard let url = next.advertise.mesh else { return }
+    private func activate(_ next: NodeConfiguration) throws(CommandFailure) {
+        var steps = [try ports.prepareReload(next), try environment.prepareReload()]
+        for capability in capabilities { steps.append(try capability.prepareReload(next)) }
+        // This comes last of all that can fail, because it cannot be undone.
+        try moveMesh(to: next)
+        // A log level that an operator set at run time is preserved, unless the file changes the level.
+        if next.log.level != configuration.log.level { log.level = LogLevel(next.log.level) }
+        log.setFormat(isJSON: next.log.format == .json)
+        for apply in steps { apply() }
+        configuration = next
+        uncertifiedHost.replace(with: next.uncertifiedAPIHost)
+        announceAddress()
+        noteAddressChange()
+    }
+
+    private func moveMesh(to next: NodeConfiguration) throws(CommandFailure) {
+        guard next.listen.mesh != configuration.listen.mesh || next.advertise.mesh != configuration.advertise.mesh else {
+            return
+        }
+        let address = ListenAddress(address: next.listen.mesh.address, port: Int(ports.sockets.mesh[0].address.port))
+        if !meshAddresses.contains(next.listen.mesh) { try ports.widenMesh(to: address, for: meshService) }
+        meshAddresses.insert(next.listen.mesh)
+        let url = next.advertise.mesh ?? "https://\(address)"
         Blocking.run { [mesh] in await mesh.update { $0.mesh = url } }
     }
 

@@ -10,6 +10,7 @@ import FirstAPI
 import Gossip
 import Membership
 import NodeCore
+import NodeFolder
 import OperatingSystem
 import Quotas
 import QuotasSettings
@@ -143,7 +144,7 @@ struct NodeParts {
     func federation() throws(CommandFailure) -> FederationCapability {
         try FederationCapability(
             node, statements, issuer: issuer, recovery: recovery, meshURL: ports.meshURL,
-            meshPort: ports.sockets.mesh[0].address.port)
+            meshPort: ports.sockets.mesh[0].address.port, hostNames: { MachineNames.hostNames })
     }
 
     /// Batches on the site's own files, which FIRST's routes hand to a Globus Compute endpoint.

@@ -118,7 +118,7 @@ struct Ports: Sendable {
             maximumConnections: connectionLimit,
             memory: memory, admits: admits, isShared: { address in proxies.contains { $0.contains(address.host) } },
             onShortage: { [log = environment.log] in
-                log.warnThrottled(
+                log.finding(.descriptors).warnThrottled(
                     "descriptors",
                     "file descriptors are running low, so idle connections are closed: raise LimitNOFILE or ulimit -Hn; limit=\(Descriptors.limit)"
                 )
@@ -132,7 +132,7 @@ struct Ports: Sendable {
             },
             onShed: { [refusals, log = environment.log] in
                 refusals.shed.add(1, ordering: .relaxed)
-                log.warnThrottled(
+                log.finding(.overload).warnThrottled(
                     "shed", "new connections arrive faster than this node can serve them: give it more CPU time")
             })
     }

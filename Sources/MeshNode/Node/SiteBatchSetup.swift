@@ -33,7 +33,7 @@ extension GlobusSite {
                 store: opened.store, service: service, places: targets, log: { log.log($0, $1) },
                 onRecord: onRecord, quotas: quotas)
         } catch {
-            log.warning("batches on this site's files are disabled: \(error.message)")
+            log.finding(.disabledStore).warning("batches on this site's files are disabled: \(error.message)")
             return nil
         }
     }

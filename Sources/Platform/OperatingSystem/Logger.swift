@@ -25,6 +25,7 @@ package final class Logger: Sendable {
     private let json: Atomic<Bool>
     private let source: String
     private let isForJournal = LogLine.standardErrorIsJournal
+    package let faults = LoggedFaults()
     private let throttles = Locked<[String: Throttle]>([:])
 
     private struct Throttle {

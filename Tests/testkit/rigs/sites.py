@@ -6,6 +6,7 @@ import pathlib
 import shutil
 import struct
 import subprocess
+import time
 
 import httpx
 
@@ -32,6 +33,11 @@ class Clock:
     def set(self, ahead_seconds: int) -> None:
         with self.file.open("r+b") as file:
             file.write(struct.pack("q", ahead_seconds))
+
+    def confirm(self, state: pathlib.Path) -> None:
+        """As if the stopped node with this state had run with this time for hours, so that it deletes by it."""
+        (ahead_seconds,) = struct.unpack("q", self.file.read_bytes())
+        (state / "clock.json").write_text(json.dumps({"seconds": int(time.time()) + ahead_seconds, "leaps": []}))
 
 
 class Site:

@@ -217,7 +217,7 @@ package actor UserStore {
     }
 
     private func unsaved(_ what: String, _ error: StorageError) -> APIError {
-        log.error("the local users cannot be saved: reason=\(error.message)")
+        log.finding(.storage).error("the local users cannot be saved: reason=\(error.message)")
         return .unsaved(what, error)
     }
 }

@@ -84,7 +84,8 @@ package final class BlockStore: Sendable {
     private func put(_ block: Block, _ nowSeconds: UInt64) -> [Block]? {
         state.withLock { stored in
             let removed = stored.filter {
-                !$0.isActive(nowSeconds: Retention.seconds(nowSeconds)) || $0.kind == block.kind && $0.subject == block.subject
+                !$0.isActive(nowSeconds: Retention.seconds(nowSeconds))
+                    || $0.kind == block.kind && $0.subject == block.subject
             }
             guard stored.count - removed.count < Block.allowed else { return nil }
             stored.removeAll { removed.contains($0) }

@@ -35,7 +35,8 @@ struct GlobusAccess: Sendable {
         introspection.cache.cacheSeconds = UInt64(globus.cacheSeconds)
         introspection.cache.staleSeconds = UInt64(globus.staleSeconds)
         introspector = TokenIntrospector(settings: introspection, services: services, web: web) {
-            log.warnThrottled("globus logins", "a Globus token cannot be checked: \($0.message); run meshnode globus check")
+            log.finding(.logins).warnThrottled(
+                "globus logins", "a Globus token cannot be checked: \($0.message); run meshnode globus check")
         }
         scope = introspection.scope
         let introspector = introspector

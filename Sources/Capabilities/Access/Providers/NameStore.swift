@@ -35,7 +35,7 @@ struct NameStore: Sendable {
                     try await file.save(entry)
                     try await records?.publish([entry.record])
                 } catch {
-                    log.warnThrottled("names", "a user's name cannot be saved: reason=\(error.message)")
+                    log.finding(.storage).warnThrottled("names", "a user's name cannot be saved: reason=\(error.message)")
                 }
             }
         }

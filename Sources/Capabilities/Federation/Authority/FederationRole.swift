@@ -24,7 +24,8 @@ package struct FederationRole: Sendable {
     init(
         _ configuration: NodeConfiguration, issuer: RegistrationAuthority?, ledger: TrustLedger, meshURL: String,
         thread: StorageThread, log: Logger,
-        mesh: @escaping @Sendable () -> MeshView, publish: @escaping @Sendable ([UInt8]) async -> Void,
+        mesh: @escaping @Sendable () -> MeshView, answers: @escaping @Sendable (NodeID) async -> Bool,
+        hostNames: @escaping @Sendable () -> [String], publish: @escaping @Sendable ([UInt8]) async -> Void,
         recordEvent: @escaping FederationEventRecorder
     ) throws(CommandFailure) {
         guard let issuer else {
@@ -40,7 +41,7 @@ package struct FederationRole: Sendable {
         let address = HostAndPort(meshURL: meshURL)?.description ?? meshURL
         let registrar = Registrar(
             me: NodeID(site: configuration.site, node: configuration.node), authority: issuer, ledger: ledger, store: store,
-            address: address, mesh: mesh, publish: publish, recordEvent: recordEvent)
+            address: address, mesh: mesh, answers: answers, hostNames: hostNames, publish: publish, recordEvent: recordEvent)
         enrolment = registrar
         self.registrar = registrar
         if let certificate = issuer.issuer?.certificate {

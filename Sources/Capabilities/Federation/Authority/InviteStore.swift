@@ -32,6 +32,13 @@ actor InviteStore {
         var names: [String]
         var address: String
         var now: Int64
+        /// Set if it takes over the name of a node that does not answer.
+        var takeover: Takeover?
+    }
+
+    struct Takeover: Sendable {
+        /// The site's last revocation before this one. Invitations made since then stay valid.
+        var lastRevokedAt: Int64
     }
 
     /// What an accepted node gets: certificates in base64 DER, and the site's admission if that is new or changed.
@@ -40,6 +47,8 @@ actor InviteStore {
         var node: String
         var certificates: [String]
         var admission: String?
+        /// The revocation of the name's former holder.
+        var revocation: String?
         /// Whether the same key got this grant before.
         var isRepeated = false
     }
@@ -148,6 +157,18 @@ actor InviteStore {
         return try found.step()
     }
 
+    /// The site in which a candidate may take over its name, and the name's owner by this database. Nil unless its invitation adds nodes,
+    /// is open, and has not given out that name itself.
+    func claim(of candidate: Candidate) throws(StorageError) -> (site: String, holder: Holder?)? {
+        guard let invite = try Self.invite(database, candidate.digest), invite.addsNodes, candidate.now < invite.expiresAt,
+            try Self.uses(database, candidate.digest) < invite.nodes
+        else { return nil }
+        var use = try database.prepare("SELECT 1 FROM uses WHERE digest = ?1 AND node = ?2")
+        try use.bind(1, candidate.digest)
+        try use.bind(2, candidate.node)
+        return try use.step() ? nil : (invite.site, try Self.holder(database, invite.site, candidate.node))
+    }
+
     /// Admits a node, or returns the reason for rejecting it.
     ///
     /// - Parameters:
@@ -254,6 +275,14 @@ actor InviteStore {
             try row.bind(1, name)
             try row.bind(2, invite.site)
             try row.run()
+        }
+        if let takeover = candidate.takeover {
+            // A revocation voids the site's earlier invitations, which this one must not do.
+            var redate = try database.prepare("UPDATE invites SET createdAt = ?3 WHERE site = ?1 AND createdAt > ?2")
+            try redate.bind(1, invite.site)
+            try redate.bind(2, takeover.lastRevokedAt)
+            try redate.bind(3, candidate.now + 1)
+            try redate.run()
         }
         guard let admission = grant.admission else { return }
         var update = try database.prepare("UPDATE invites SET admission = ?2 WHERE digest = ?1")

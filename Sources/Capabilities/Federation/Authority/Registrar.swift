@@ -26,13 +26,18 @@ final class Registrar: Enrolment {
     private var address: String {
         mesh()[me]?.identity.flatMap { HostAndPort(meshURL: $0.mesh)?.description } ?? initialAddress
     }
+    /// Whether a node is alive by what this one hears of it, or answers a call.
+    private let answers: @Sendable (NodeID) async -> Bool
+    /// This machine's host names.
+    private let hostNames: @Sendable () -> [String]
     /// Distributes a statement signed here to all nodes.
     private let publish: @Sendable ([UInt8]) async -> Void
     private let recordEvent: FederationEventRecorder
 
     init(
         me: NodeID, authority: RegistrationAuthority, ledger: TrustLedger, store: InviteStore, address: String,
-        mesh: @escaping @Sendable () -> MeshView,
+        mesh: @escaping @Sendable () -> MeshView, answers: @escaping @Sendable (NodeID) async -> Bool,
+        hostNames: @escaping @Sendable () -> [String],
         publish: @escaping @Sendable ([UInt8]) async -> Void, recordEvent: @escaping FederationEventRecorder
     ) {
         self.me = me
@@ -41,6 +46,8 @@ final class Registrar: Enrolment {
         self.store = store
         initialAddress = address
         self.mesh = mesh
+        self.answers = answers
+        self.hostNames = hostNames
         self.publish = publish
         self.recordEvent = recordEvent
     }
@@ -149,13 +156,15 @@ final class Registrar: Enrolment {
         do throws(JoinRefusal) {
             let (candidate, key) = try candidate(body, from: source)
             subject = candidate.node
-            let grant = try await admit(candidate, key)
+            let grant = try await admit(try await takingOverName(candidate), key)
             subject = "\(grant.site)/\(grant.node)"
-            if let admission = grant.admission { await publish(Array(admission.utf8)) }
+            for statement in [grant.revocation, grant.admission].compactMap(\.self) { await publish(Array(statement.utf8)) }
             recordEvent(
                 .join, source, subject,
                 grant.isRepeated ? "the same certificate again, to the same key" : "certificate issued")
-            return EnrolmentResponse(body: JoinJSON.encode(response(grant)))
+            var response = response(grant)
+            response.hostNames = await onThread(hostNames)
+            return EnrolmentResponse(body: JoinJSON.encode(response))
         } catch {
             // Put the cause in the subject, because the audit log merges identical entries.
             recordEvent(.joinRefused, source, "\(error.code.text) \(subject)", "\(error.code.text): \(error.message)")
@@ -186,6 +195,22 @@ final class Registrar: Enrolment {
                 digest: Digest.sha256(secret), key: Digest.sha256(key.subjectPublicKeyInfo), node: join.node,
                 names: names, address: source, now: PeerGate.now), key
         )
+    }
+
+    /// An invitation that adds nodes takes over a name whose holder does not answer, such as one whose certificate has expired.
+    private func takingOverName(_ candidate: InviteStore.Candidate) async throws(JoinRefusal) -> InviteStore.Candidate {
+        let claim: (site: String, holder: InviteStore.Holder?)?
+        do throws(StorageError) { claim = try await store.claim(of: candidate) } catch { throw .failed(error.message) }
+        guard let (site, stored) = claim else { return candidate }
+        guard !(await answers(NodeID(site: site, node: candidate.node))) else {
+            throw .nameInUse(site: site, node: candidate.node)
+        }
+        var candidate = candidate
+        candidate.now = PeerGate.now
+        if !holders(site: site, node: candidate.node, stored: stored).isEmpty {
+            candidate.takeover = InviteStore.Takeover(lastRevokedAt: lastRevocation(in: site) ?? .min)
+        }
+        return candidate
     }
 
     private func admit(
@@ -227,19 +252,18 @@ final class Registrar: Enrolment {
     ) -> JoinRefusal? {
         // An invitation must not outlive a revocation, so the operator has to invite the site again. This includes the revocation of a node,
         // because a thief of its key may also have the invitation.
-        let siteRevokedAt = revokedAt(site: invite.site, node: nil)
         if let last = lastRevocation(in: invite.site), last >= invite.createdAt { return .revokedSite(invite.site) }
-        if let name = candidate.names.first(where: { belongsToAnotherSite($0, than: invite.site) }) {
+        if let name = candidate.names.first(where: { mesh().hasAddress($0, outside: invite.site) }) {
             return .addressTaken(name)
         }
-        let nodeRevokedAt = revokedAt(site: invite.site, node: candidate.node)
-        let floor = max(siteRevokedAt ?? .min, nodeRevokedAt ?? .min)
-        // A revoked owner loses its claim to the name.
-        let holders = [holder, holderInMesh(site: invite.site, node: candidate.node)].compactMap { $0 }
-        guard holders.allSatisfy({ $0.since < floor || $0.key == candidate.key }) else {
-            return .nameTaken(site: invite.site, node: candidate.node)
-        }
-        return nil
+        let others = holders(site: invite.site, node: candidate.node, stored: holder).filter { $0.key != candidate.key }
+        return others.isEmpty || candidate.takeover != nil ? nil : .nameTaken(site: invite.site, node: candidate.node)
+    }
+
+    /// The owners of a name. One that is revoked has lost its claim.
+    private func holders(site: String, node: String, stored: InviteStore.Holder?) -> [InviteStore.Holder] {
+        let floor = [nil, node].compactMap { revokedAt(site: site, node: $0) }.max() ?? .min
+        return [stored, holderInMesh(site: site, node: node)].compactMap(\.self).filter { $0.since >= floor }
     }
 
     /// The owner of a name according to gossip.
@@ -249,16 +273,6 @@ final class Registrar: Enrolment {
         else { return nil }
         return InviteStore.Holder(
             key: Digest.sha256(certificate.publicKey.subjectPublicKeyInfo), since: certificate.notBefore)
-    }
-
-    /// Whether a node of another site uses this host name, in which case no certificate may be issued for it.
-    private func belongsToAnotherSite(_ name: String, than site: String) -> Bool {
-        guard !SharedNames.contains(name) else { return false }
-        return mesh().nodes.contains { node in
-            guard node.id.site != site, let identity = node.identity else { return false }
-            let hosts = [HostAndPort(meshURL: identity.mesh)?.host, WebAddress(identity.api)?.host]
-            return hosts.contains { $0?.lowercased() == name }
-        }
     }
 
     /// Seconds since 1970 of the last revocation of a site or of any of its nodes.
@@ -279,7 +293,9 @@ final class Registrar: Enrolment {
     ) throws(JoinRefusal) -> (grant: InviteStore.Grant, validity: Range<Int64>) {
         guard let issuer = authority.issuer else { throw .failed("the issuer cannot be used") }
         do throws(TrustError) {
-            let floors = [nil, candidate.node].compactMap { revokedAt(site: invite.site, node: $0) }
+            let replaces = candidate.takeover != nil
+            let floors =
+                replaces ? [candidate.now] : [nil, candidate.node].compactMap { revokedAt(site: invite.site, node: $0) }
             let certificate = try issuer.issue(
                 id: try SPIFFEID(federation: issuer.federation, site: invite.site, node: candidate.node), publicKey: key,
                 dnsNames: candidate.names.filter { !HostAndPort.isAddress($0) } + ["localhost"],
@@ -288,7 +304,11 @@ final class Registrar: Enrolment {
             var grant = InviteStore.Grant(
                 site: invite.site, node: candidate.node,
                 certificates: EncodedCertificates.encode([certificate] + issuer.chain))
-            if isFirst { grant.admission = try admission(invite, by: issuer, now: candidate.now) }
+            if replaces { grant.revocation = try revocation(of: candidate, in: invite.site, by: issuer) }
+            if isFirst {
+                grant.admission = try admission(
+                    invite, adding: invite.nodes - (replaces ? 1 : 0), by: issuer, now: candidate.now)
+            }
             return (grant, certificate.notBefore..<max(certificate.notAfter, certificate.notBefore))
         } catch {
             if error.code == .malformedName { throw .badRequest(error.message) }
@@ -296,13 +316,27 @@ final class Registrar: Enrolment {
         }
     }
 
+    /// Revokes all earlier certificates of the candidate's name.
+    private func revocation(of candidate: InviteStore.Candidate, in site: String, by issuer: Issuer) throws(TrustError)
+        -> String
+    {
+        let former = mesh()[NodeID(site: site, node: candidate.node)]?.identity
+        let revocation = Revocation(
+            site: site, node: candidate.node, revokedAt: UInt64(clamping: candidate.now),
+            expires: UInt64(clamping: TrustService.expiry(of: [former].compactMap(\.self), now: candidate.now)),
+            reason: Revocation.replacementReason)
+        let token = try issuer.sign(.revocation(revocation), now: candidate.now, previous: ledger.highestSerial(about: site))
+        return String(decoding: token, as: UTF8.self)
+    }
+
     /// Signs a site's admission: a new one, or one with more nodes or other domains.
     private func admission(
-        _ invite: InviteStore.Invite, by issuer: Issuer, now: Int64
+        _ invite: InviteStore.Invite, adding added: Int, by issuer: Issuer, now: Int64
     ) throws(TrustError) -> String? {
         let before = ledger.admission(of: invite.site)
         let domains = invite.domains ?? before?.domains ?? []
-        let nodes = min((invite.addsNodes ? before?.nodes ?? 0 : 0) + invite.nodes, Statement.maximumNodes)
+        let admitted = invite.addsNodes ? before?.nodes ?? 0 : 0
+        let nodes = min(max(admitted + added, 1), Statement.maximumNodes)
         // The serial must also exceed that of a preceding revocation, even within the same second.
         let previous = ledger.highestSerial(about: invite.site)
         let token = try issuer.sign(
@@ -324,67 +358,5 @@ final class Registrar: Enrolment {
             chosen.append(String(decoding: entry.token, as: UTF8.self))
         }
         return chosen
-    }
-}
-
-/// Why a join is rejected. Each case calls for a different action by the facility.
-enum JoinRefusal: Error, Sendable, Equatable {
-    /// The invitation is forged, altered, or from another node.
-    case unknownInvite
-    case expiredInvite(at: Int64)
-    /// The invitation's node count is used up.
-    case usedInvite(nodes: Int)
-    /// The site, or a node of it, was revoked after it was invited.
-    case revokedSite(String)
-    /// Another key has this name.
-    case nameTaken(site: String, node: String)
-    /// A host name or address belongs to another site.
-    case addressTaken(String)
-    /// The join request is malformed.
-    case badRequest(String)
-    /// This node does not sign certificates. `others` lists the known nodes that do.
-    case notAnAuthority(others: [String])
-    /// A failure that the facility cannot fix.
-    case failed(String)
-
-    /// The status and `code` of the response.
-    var code: (status: Int, text: String) {
-        switch self {
-        case .unknownInvite: (403, "invite_unknown")
-        case .expiredInvite: (403, "invite_expired")
-        case .usedInvite: (409, "invite_used")
-        case .revokedSite: (403, "site_revoked")
-        case .nameTaken: (409, "name_taken")
-        case .addressTaken: (409, "address_taken")
-        case .badRequest: (400, "bad_request")
-        case .notAnAuthority: (421, "not_an_authority")
-        case .failed: (503, "authority_unavailable")
-        }
-    }
-
-    /// The error message for the facility.
-    var message: String {
-        switch self {
-        case .unknownInvite:
-            "unknown invitation: ask the federation's founder for a new one"
-        case .expiredInvite(let at):
-            "this invitation expired at \(Timestamp.text(seconds: at)): ask the federation's founder for a new one"
-        case .usedInvite(let nodes):
-            "this invitation was already used\(nodes == 1 ? "" : ", by all \(nodes) nodes that it is for"): if that was not you, "
-                + "tell the federation's founder; else ask for a new one"
-        case .revokedSite(let site):
-            "the site \(site), or a node of it, was revoked after this invitation was created: ask the federation's founder for a new one"
-        case .nameTaken(let site, let node):
-            "another node has the name \(site)/\(node): choose another with --node, or have the operator revoke that one first"
-        case .addressTaken(let name):
-            "another site has the address \(name): set this node's address with --advertise-mesh"
-        case .badRequest(let reason): "invalid join request: \(reason)"
-        case .notAnAuthority(let others):
-            "this node signs no certificates"
-                + (others.isEmpty
-                    ? ", and knows of no node that does: ask the federation's founder"
-                    : "; these do: \(others.joined(separator: ", ")): ask the operator for an invitation from one of them")
-        case .failed(let reason): "the invitation is valid, but the certificate could not be issued: \(reason); try again"
-        }
     }
 }

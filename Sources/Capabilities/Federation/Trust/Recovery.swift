@@ -1,3 +1,4 @@
+import Base
 import Configuration
 import Gossip
 import LocalModels
@@ -23,6 +24,8 @@ package struct Recovery: Sendable {
         var at: Int64
         /// A PKCS #10 request in base64; nil to only compare clocks.
         var request: String?
+        /// The URL of the sender's mesh port, which may be new to the receiver.
+        var address: String?
     }
 
     struct Response: Codable {
@@ -32,6 +35,8 @@ package struct Recovery: Sendable {
         /// The current trust bundle, which the new certificate may depend on.
         var bundle: String?
         var refusal: String?
+        /// From a node that is no registration authority: the URL of the mesh port of one.
+        var authority: String?
     }
 
     /// The refusal of a revoked node, which may have been down or cut off when its revocation spread.
@@ -63,16 +68,19 @@ package struct Recovery: Sendable {
     package static func advice(site: String, certificateFile: String) -> String {
         let folder = certificateFile[..<(certificateFile.lastIndex(of: "/") ?? certificateFile.endIndex)]
         return
-            "with a new invitation (meshnode federation invite \(site) --add-nodes), run: meshnode federation join - --directory \(folder)"
+            "with a new invitation (meshnode federation invite \(site) --add-nodes), run: meshnode federation join - --directory \(shellWord(String(folder)))"
     }
 
     /// Sends this node's message to one address.
-    func send(to address: HostAndPort, as identity: IdentityFiles.Identity, request: CertificateRequest?, on worker: Worker)
+    func send(
+        to address: HostAndPort, as identity: IdentityFiles.Identity, at ownAddress: String?, request: CertificateRequest?,
+        on worker: Worker
+    )
         async -> Result<Response, RenewalFailure>
     {
         let message = Message(
             certificates: EncodedCertificates.encode([identity.certificate] + identity.issuers), at: PeerGate.now,
-            request: request.map { Base64.encode($0.der) })
+            request: request.map { Base64.encode($0.der) }, address: ownAddress)
         return await worker.run { context in
             do {
                 let token = try JWS.sign(
@@ -125,14 +133,21 @@ package struct Recovery: Sendable {
             return EnrolmentResponse(status: 403, body: JoinJSON.encode(body))
         }
         trustService.trust.clocks.note(node, aheadSeconds: Double(message.at) - Double(now))
+        if now < leaf.notAfter, let address = message.address.flatMap({ HostAndPort(meshURL: $0) }) {
+            await trustService.learn(address, of: node)
+        }
         var response = Response(at: now)
+        if trustService.issuer == nil { response.authority = trustService.liveAuthorities.randomElement()?.identity?.mesh }
         do {
             if let request = message.request {
                 response.certificates = EncodedCertificates.encode(try await renew(leaf, of: node, request, trustService))
                 let bundle = ledger.held.first(where: \.isBundle)
                 response.bundle = bundle.map { String(decoding: $0.token, as: UTF8.self) }
             }
-        } catch { response.refusal = "\(error)" }
+        } catch {
+            response.refusal = "\(error)"
+            trustService.noteRefusal("\(error)", of: node, leaf)
+        }
         return EnrolmentResponse(body: JoinJSON.encode(response))
     }
 
@@ -147,7 +162,7 @@ package struct Recovery: Sendable {
         }
         let expiredSeconds = PeerGate.now - leaf.notAfter
         try require(expiredSeconds >= 0, "the certificate has not expired by the authority's clock: check both clocks")
-        try require(expiredSeconds < renewalDays * 86_400, "the certificate expired more than \(renewalDays) days ago")
+        try require(expiredSeconds < renewalDays * 86_400, "\(FinalRefusal.tooOld.rawValue) \(renewalDays) days ago")
         let others = trustService.otherAuthorities.names
         try require(
             others.isEmpty || trustService.agreesWithPeer,
@@ -157,10 +172,13 @@ package struct Recovery: Sendable {
         try MeshTrust.admit(node, trustService.meshState.blocks)
         // An old key, perhaps from a backup, must not take over the name of a node that has a newer one.
         let newest = trustService.meshState.view.mesh[node]?.identity.flatMap { PeerGate.decode($0.certificate) }
-        try require(newest?.notAfter ?? 0 <= leaf.notAfter, "\(node) has a newer certificate")
+        try require(newest?.notAfter ?? 0 <= leaf.notAfter, "\(node) \(FinalRefusal.superseded.rawValue)")
         try require(trustService.renewals.allow(node, now: monotonicNanoseconds()), "\(node) renews too often")
         // Release ce80511 let revocations expire with the certificate. The audit log still has them.
-        for subject in ["revocation/\(node.site)", "revocation/\(node)"] {
+        // The entry of a takeover is as old as the certificate that it gave, and the ledger has that revocation.
+        let latest = trustService.ledger.revocation(site: node.site, node: node.node, notBefore: .min, now: PeerGate.now)
+        let wasTakenOver = latest?.reason == Revocation.replacementReason
+        for subject in ["revocation/\(node.site)"] + (wasTakenOver ? [] : ["revocation/\(node)"]) {
             let found = await onThread {
                 Result {
                     try AuditFiles.contain(.revocation, about: subject, sinceSeconds: leaf.notBefore, in: stateDirectory)

@@ -57,7 +57,7 @@ package final class RegistrationAuthority: Sendable {
             log.warning(
                 "certificates are issued by \(replacement.certificate.subject) from now on (\(Self.name(replacement)))")
         } catch {
-            log.warnThrottled(
+            log.finding(.issuer).warnThrottled(
                 "issuer \(error.message)", "the issuer in \(files.certificateFile) is not in use yet: \(error)")
         }
     }

@@ -20,7 +20,7 @@ extension TrustService {
                 }
                 return MeshResponse(200, "application/json", await self.reply(to: message, from: call.peer).encode())
             },
-            MeshRoute(Renewal.path, bodyLimit: Renewal.maxRequestBytes) { self.certify($0) },
+            MeshRoute(Renewal.path, bodyLimit: Renewal.maxRequestBytes) { await self.certify($0) },
         ]
     }
 

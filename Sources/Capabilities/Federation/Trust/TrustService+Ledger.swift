@@ -74,7 +74,7 @@ extension TrustService {
         store.save(ledger)
         do throws(TrustError) {
             try trust.refresh(bundleChanged: bundleChanged)
-        } catch { log.error("the federation's new roots are active, but: \(error)") }
+        } catch { log.finding(.storage).error("the federation's new roots are active, but: \(error)") }
         await publish()
         wake()
     }

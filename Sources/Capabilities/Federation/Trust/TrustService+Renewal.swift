@@ -32,7 +32,22 @@ extension TrustService {
         Task(executorPreference: loop) { await self.tryToRenew() }
     }
 
-    private var hasExpired: Bool { PeerGate.now >= trust.current.certificate.notAfter }
+    nonisolated var hasExpired: Bool { PeerGate.now >= trust.current.certificate.notAfter }
+
+    /// `federation join` replaces an expired certificate while the node runs.
+    func adoptJoinedCertificate() async {
+        guard hasExpired, !renewal.isInFlight, trust.adoptReplacedCertificate() else { return }
+        renewal.failures = 0
+        renewal.nextAttemptAt = nil
+        log.info("a new certificate is in use, valid until \(Self.timestamp(trust.current.certificate.notAfter))")
+        await publish()
+    }
+
+    nonisolated var liveAuthorities: [NodeView] {
+        meshState.view.mesh.nodes.filter {
+            $0.id != me && $0.identity?.issues == true && ($0.state == .alive || $0.state == .suspect)
+        }
+    }
 
     private func scheduleRenewal() {
         // If the clock was set back, the schedule is void, and a certificate that is not valid yet is replaced immediately.
@@ -65,6 +80,7 @@ extension TrustService {
             _ = try await renew()
         } catch {
             renewal.failures += 1
+            separation.withLock { $0.lastRenewalFailure = error.description }
             let schedule = RenewalSchedule(trust.current.certificate)
             // Without a valid certificate the node is cut off, so retry within a minute.
             let maxDelay = hasExpired ? min(Double(renewal.failures) * 2, 60) : .infinity
@@ -110,6 +126,7 @@ extension TrustService {
         let leaf = trust.current.certificate
         renewal.failures = 0
         renewal.renewals += 1
+        separation.withLock { $0.lastRenewalFailure = nil }
         renewal.nextAttemptAt = RenewalSchedule(leaf).firstTry(spread: randomFraction())
         if isOutdated { renewal.nextAttemptAt = wallSeconds + Self.rolloverRetrySeconds * (0.8 + 0.4 * randomFraction()) }
         log.info("certificate renewed by \(authority), valid until \(Self.timestamp(leaf.notAfter))")
@@ -128,15 +145,13 @@ extension TrustService {
             do throws(TrustError) {
                 try adopt(
                     try Renewal.issue(
-                        request, like: trust.current.certificate, adding: ownNames, of: me, by: issuer,
+                        request, like: trust.current.certificate, adding: newOwnAddress + ownNames, of: me, by: issuer,
                         revokedAt: revokedAt(me)), key)
                 return "this node"
             } catch { throw RenewalFailure(description: "\(error)") }
         }
         if hasExpired { return try await obtainCertificateAfterExpiry(request, key) }
-        let authorities = meshState.view.mesh.nodes.filter {
-            $0.id != me && $0.identity?.issues == true && ($0.state == .alive || $0.state == .suspect)
-        }
+        let authorities = liveAuthorities
         guard !authorities.isEmpty else {
             throw RenewalFailure(description: "no registration authority is currently in the mesh")
         }
@@ -166,7 +181,7 @@ extension TrustService {
         -> String
     {
         let authorities = otherAuthorities.addresses.shuffled().compactMap { HostAndPort(meshURL: $0) }
-        let addresses = authorities + recovery.addresses.filter { !authorities.contains($0) }
+        let addresses = (separation.withLock { $0.learned.map(\.address) } + authorities + recovery.addresses).uniqued
         var reasons: [String] = []
         for address in addresses.prefix(4) + addresses.dropFirst(4).shuffled().prefix(4) {
             do {
@@ -201,7 +216,7 @@ extension TrustService {
     }
 
     /// Handles a peer's renewal request.
-    nonisolated func certify(_ call: MeshCall) -> MeshResponse {
+    nonisolated func certify(_ call: MeshCall) async -> MeshResponse {
         guard let issuer = issuer?.issuer else {
             return .refusal(409, "no_authority", "this node is not a registration authority")
         }
@@ -221,7 +236,14 @@ extension TrustService {
             guard renewals.allow(call.peer, now: mesh_monotonic_ns()) else {
                 return .refusal(429, "too_many", "\(call.peer) renews its certificate too often: try again in a minute")
             }
-            let chain = try issue(try CertificateRequest(der: call.body), like: previous, of: call.peer, by: issuer)
+            let request = try CertificateRequest(der: call.body)
+            let added = await provenAddress(of: call.peer, missingFrom: previous)
+            // The proof takes time, and a certificate issued after a revocation would escape it.
+            guard
+                ledger.revocation(
+                    site: call.peer.site, node: call.peer.node, notBefore: previous.notBefore, now: PeerGate.now) == nil
+            else { return .refusal(403, "revoked", "\(call.peer) was revoked") }
+            let chain = try issue(request, like: previous, adding: added, of: call.peer, by: issuer)
             return MeshResponse(200, Renewal.contentType, chain.flatMap(\.pem))
         } catch {
             log.warnThrottled("renewal \(call.peer)", "the certificate of \(call.peer) is not renewed: \(error)")
@@ -229,10 +251,14 @@ extension TrustService {
         }
     }
 
-    nonisolated func issue(_ request: CertificateRequest, like previous: Certificate, of node: NodeID, by issuer: Issuer)
+    nonisolated func issue(
+        _ request: CertificateRequest, like previous: Certificate, adding names: [String] = [], of node: NodeID,
+        by issuer: Issuer
+    )
         throws(TrustError) -> [Certificate]
     {
-        let chain = try Renewal.issue(request, like: previous, of: node, by: issuer, revokedAt: revokedAt(node))
+        let chain = try Renewal.issue(
+            request, like: previous, adding: names, of: node, by: issuer, revokedAt: revokedAt(node))
         log.info("certificate of \(node) renewed, valid until \(Self.timestamp(chain[0].notAfter))")
         audit.record(
             .renewal, actor: "\(me)", subject: "\(node)",
@@ -256,7 +282,7 @@ enum Renewal {
     ///
     /// - Parameters:
     ///   - previous: The certificate that authenticates the link; its names are copied.
-    ///   - names: Further names, which only an authority may give itself.
+    ///   - names: Further names: an authority's own, or an address at which the node has answered.
     ///   - revokedAt: The new certificate is not backdated before this time.
     static func issue(
         _ request: CertificateRequest, like previous: Certificate, adding names: [String] = [], of node: NodeID,
@@ -264,7 +290,10 @@ enum Renewal {
     ) throws(TrustError) -> [Certificate] {
         let id = try SPIFFEID(federation: issuer.federation, site: node.site, node: node.node)
         let added = names.filter { HostAndPort.isAddress($0) || Names.isFederation($0) }
-        let all = (added + previous.dnsNames + previous.addresses).uniqued.prefix(Issuer.maximumNames)
+        var all = (added + previous.dnsNames + previous.addresses).uniqued
+        while all.count > Issuer.maximumNames, let oldest = all.lastIndex(where: { !SharedNames.isLoopback($0) }) {
+            all.remove(at: oldest)
+        }
         let leaf = try issuer.issue(
             id: id, publicKey: request.publicKey, dnsNames: all.filter { !HostAndPort.isAddress($0) },
             addresses: all.filter(HostAndPort.isAddress),

@@ -1,6 +1,7 @@
 import API
 import Base
 import CLinux
+import Configuration
 import Gossip
 import Membership
 import NodeCore
@@ -30,6 +31,9 @@ package actor TrustService {
     let store: StatementStore
     /// The host names and addresses at which the configuration has this node.
     let ownNames: [String]
+    nonisolated let addressChange: Snapshot<AddressChange?>
+    nonisolated let separation = Locked(SeparationState())
+    var addressRenewal = AddressRenewal()
     private lazy var alarm = Alarm(loop: loop)
     var random = SystemRandomNumberGenerator()
 
@@ -53,7 +57,8 @@ package actor TrustService {
     /// - Parameter issuer: the registration authority that this node runs, if any.
     init(
         trust: MeshTrust, meshState: MeshState, mesh: MeshShell, workers: [Worker], store: StatementStore,
-        issuer: RegistrationAuthority?, ownNames: [String], recovery: Recovery, audit: AuditLog, log: Logger
+        issuer: RegistrationAuthority?, ownNames: [String], addressChange: Snapshot<AddressChange?>, recovery: Recovery,
+        audit: AuditLog, log: Logger
     ) {
         self.recovery = recovery
         otherAuthorities = KnownAuthorities(directory: recovery.stateDirectory)
@@ -63,6 +68,7 @@ package actor TrustService {
         self.workers = workers
         self.store = store
         self.ownNames = ownNames
+        self.addressChange = addressChange
         self.issuer = issuer
         self.audit = audit
         self.log = log
@@ -83,6 +89,8 @@ package actor TrustService {
             if ledger.expire(now: Retention.seconds(PeerGate.now)) { await applyLedgerChange(bundleChanged: false) }
             pullFromDivergedPeers()
             saveAuthorities()
+            await adoptJoinedCertificate()
+            followOwnAddress()
             renewIfDue()
             for worker in workers { await worker.endExpiredConnections(now: PeerGate.now) }
             logOwnRevocation()
@@ -136,7 +144,10 @@ package actor TrustService {
         authoritiesSource = (view, digest)
         do throws(TrustError) {
             try otherAuthorities.update(from: view.mesh, me: me, ledger: ledger)
-        } catch { log.warning("cannot save the list of registration authorities; it is kept in memory only: \(error)") }
+        } catch {
+            log.finding(.storage).warning(
+                "cannot save the list of registration authorities; it is kept in memory only: \(error)")
+        }
     }
 
     /// Logs skewed clocks once a minute.
@@ -150,10 +161,13 @@ package actor TrustService {
         }
     }
 
-    /// A wrong clock fails every handshake, and so does a revocation. So a node that reaches no peer asks one without a certificate.
+    nonisolated var isAlone: Bool { !meshState.view.mesh.nodes.contains { $0.id != me && $0.state == .alive } }
+
+    /// A wrong clock fails every handshake, and so does a revocation. So a node that reaches no peer asks one without a certificate. That
+    /// also gives its address to a peer whose certificate has expired.
     private func askWhyAlone() {
         let now = mesh_monotonic_ns()
-        guard !meshState.view.mesh.nodes.contains(where: { $0.id != me && $0.state == .alive }) else {
+        guard isAlone else {
             inquiry = InquirySchedule(now: now)
             return
         }
@@ -169,9 +183,13 @@ package actor TrustService {
     }
 
     func recover(at address: HostAndPort, request: CertificateRequest?) async -> Result<Recovery.Response, RenewalFailure> {
-        let result = await recovery.send(to: address, as: trust.current, request: request, on: workers[0])
+        let ownAddress = meshState.view.mesh[me]?.identity.flatMap { $0.via == nil ? $0.mesh : nil }
+        let result = await recovery.send(to: address, as: trust.current, at: ownAddress, request: request, on: workers[0])
         if case .success(let response) = result {
             trust.clocks.note(me, aheadSeconds: Double(PeerGate.now) - Double(response.at))
+            if hasExpired, let authority = response.authority.flatMap({ HostAndPort(meshURL: $0) }) {
+                await learn(authority, from: address.description)
+            }
         }
         return result
     }

@@ -52,6 +52,7 @@ struct HealthExchange {
             at: mesh_realtime_ns() / 1_000_000, stateFreeBytes: state.freeBytes, heldEntries: state.queuedCount)
         health.isIsolated = meshState.blocks.current?.isolation(nowSeconds: wallSeconds()) != nil
         health.wrongClocks = clocks.current
+        health.hasTwin = mesh.hasTwin ? true : nil
         for describe in api.registry.current.healthReports { describe(&health) }
         api.recorder.journal?.drain()
         let outcomes = api.recorder.recent.counts(now: mesh_monotonic_ns())
@@ -67,12 +68,25 @@ struct HealthExchange {
         return health
     }
 
-    func findings(topology: String, catalog: String, health: String, history: [StateChange]) -> [Finding] {
+    func findings(topology: String, catalog: String, health: String, history: [StateChange], problems: [NodeProblem])
+        -> [Finding]
+    {
         guard let mesh = JSONCoding.decode(TopologyResponse.self, Array(topology.utf8)),
             let catalog = JSONCoding.decode(CatalogResponse.self, Array(catalog.utf8)),
             let health = JSONCoding.decode(HealthResponse.self, Array(health.utf8))
         else { return [.fail("node", "this node cannot read its own view of the mesh", "report this as a bug")] }
-        return MeshFindings(mesh: mesh, catalog: catalog, health: health, history: history).all
+        let observed = MeshFindings(mesh: mesh, catalog: catalog, health: health, history: history)
+        return problems.reduce(observed.all) { findings, problem in
+            var cause = Finding.warn(problem.name, problem.what, problem.advice)
+                .about(site: problem.site ?? meshState.me.site, node: problem.node)
+            cause.models = problem.models.isEmpty ? nil : problem.models
+            switch problem.separation {
+            case .none: return findings.explained(by: cause)
+            case .expiry: return observed.explain(findings, by: cause) { _, _ in false }
+            case .ofThatNode: return observed.explain(findings, by: cause) { $0 == cause.site && $1 == cause.node }
+            case .ofAllOthers: return observed.explain(findings, by: cause) { NodeID(site: $0, node: $1) != meshState.me }
+            }
+        }
     }
 
     func queryAll() async -> [HealthResult] {
@@ -151,7 +165,7 @@ struct HistoryFile: Sendable {
     func save() {
         history.save { changes in
             do { try SecretFile.write(path, Array(JSONEncoder().encode(changes))) } catch {
-                log.warnThrottled("history", "the state history cannot be written: \(error)")
+                log.finding(.storage).warnThrottled("history", "the state history cannot be written: \(error)")
                 return false
             }
             return true

@@ -2,6 +2,7 @@ import API
 import APITypes
 import Base
 import CLinux
+import Configuration
 import Findings
 import Gossip
 import Membership
@@ -95,22 +96,17 @@ extension OperationsCapability {
             }
         }
         let now = mesh_monotonic_ns()
-        let observed =
+        let problems = api.registry.current.problems.flatMap { $0() } + ownFaults.all
+        let findings =
             healthExchange.findings(
                 topology: topology(now: now), catalog: catalog(now: now), health: text([]),
-                history: historyOfMembers)
+                history: historyOfMembers, problems: problems)
             + KeyFindings(keys: api.keys, meshState: meshState).all(nowSeconds: wallSeconds())
-        let findings = ownProblems.reduce(observed) { $0.explained(by: $1) }
         return (text(findings), findings)
     }
 
-    private var ownProblems: [Finding] {
-        api.registry.current.problems.flatMap { $0() }.map { problem in
-            var finding = Finding.warn(problem.name, problem.what, problem.advice).about(
-                site: meshState.me.site, node: problem.node, model: problem.name == "job" ? problem.models.first : nil)
-            finding.models = problem.models.isEmpty ? nil : problem.models
-            return finding
-        }
+    private var ownFaults: OwnFaults {
+        OwnFaults(node: meshState.me.node, stateDirectory: configuration.stateDirectory, log: log)
     }
 
     /// A node that was lost is not missed once it is revoked.
@@ -204,6 +200,7 @@ extension HealthResult {
         writer.field("failures", health?.failures)
         writer.field("lastFailure", health?.lastFailure.map { String($0.unicodeScalars.prefix(200)) })
         writer.field("unreachable", health?.isUnreachable)
+        writer.field("twin", health?.hasTwin)
         writer.field("revoked", health?.revocation)
         writer.field("refusedConnections", health?.refusedConnections)
         writer.field("modelsBeyondRecord", health?.modelsBeyondRecord)
@@ -248,7 +245,8 @@ extension Schema {
                 "wrongClocks": [["node": .text, "aheadSeconds": .maybe(.number)]], "inOutcomes": .boolean,
                 "refusedConnections": .maybe(.integer), "modelsBeyondRecord": .maybe(.integer),
                 "unofferedModels": .maybe(.integer), "firstUnofferedModel": .maybe(.text),
-                "revoked": .maybe(.text), "modelsWithoutScheduler": .maybe(.integer), "firstSchedulerError": .maybe(.text),
+                "twin": .maybe(.boolean), "revoked": .maybe(.text), "modelsWithoutScheduler": .maybe(.integer),
+                "firstSchedulerError": .maybe(.text),
                 "jobProblems": [["model": .text, "what": .text, "advice": .text, "waiting": [.text]]],
                 "overdueWaits": [
                     [

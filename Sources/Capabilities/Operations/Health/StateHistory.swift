@@ -43,7 +43,8 @@ final class StateHistory: Sendable {
             if change.state != change.was, !isNormalInitialState { all.append(change) }
         }
         guard all.count > count else { return }
-        let oldest = Timestamp.text(seconds: max(Retention.seconds(nowSeconds), Self.retentionSeconds) - Self.retentionSeconds)
+        let oldest = Timestamp.text(
+            seconds: max(Retention.seconds(nowSeconds), Self.retentionSeconds) - Self.retentionSeconds)
         var counts: [[String?]: Int] = [:]
         let recent = all.reversed().filter {
             counts[$0.subject, default: 0] += 1

@@ -47,7 +47,7 @@ package final class QuotaFile: Sendable {
             do {
                 try SecretFile.write(path, Array(JSONEncoder().encode(snapshot)))
             } catch {
-                log.warnThrottled("quotas", "cannot save quota counts, a restart will lose them: \(error)")
+                log.finding(.storage).warnThrottled("quotas", "cannot save quota counts, a restart will lose them: \(error)")
             }
         }
     }

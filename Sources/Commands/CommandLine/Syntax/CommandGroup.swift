@@ -75,6 +75,7 @@ struct CommandGroup {
                 Row([.federationCreate, .federationJoin, .federationLeave], "start, join or leave a federation"),
                 Row([.federationInvite, .federationInvites, .federationSign], "admit sites"),
                 Row([.federationMembers, .federationRevoke], "list and remove members"),
+                Row([.federationReach], "contact a node at its new address"),
                 Row([.federationRenew, .federationRollover, .federationSiteRoot], "manage certificates and roots"),
             ]),
         CommandGroup(

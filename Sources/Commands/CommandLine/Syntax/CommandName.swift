@@ -48,6 +48,7 @@ package enum CommandName: String, CaseIterable, Sendable {
     case auditVerify = "audit verify"
     case federationMembers = "federation members"
     case federationRenew = "federation renew"
+    case federationReach = "federation reach"
     case federationRevoke = "federation revoke"
     case federationRollover = "federation rollover"
     case federationSiteRoot = "federation site-root"

@@ -50,6 +50,7 @@ extension CommandSpecification {
         name: "CLIENT", summary: "the program or library", choices: Client.all.map(\.name))
     package static let keyID = PositionalSpecification(name: "ID", summary: "the key's id or name, as keys list shows them")
 
+    package static let meshAddress = PositionalSpecification(name: "HOST:PORT", summary: "the other node's mesh port")
     package static let hostName = PositionalSpecification(name: "NAME", summary: "a host name or an address of this machine")
     package static let userName = PositionalSpecification(
         name: "NAME", summary: "the person's name at this node, such as alice or jose.garcia")
@@ -455,6 +456,11 @@ extension CommandSpecification {
             name: .federationRenew, summary: "renew a node's certificate now",
             discussion: "Nodes renew automatically halfway through the certificate's lifetime. Needs the role operator.",
             options: clientOptions),
+        CommandSpecification(
+            name: .federationReach, summary: "contact a node at its new address",
+            discussion:
+                "Needed only if both nodes have new addresses. They then remember each other. Needs the role operator.",
+            positionals: [meshAddress], options: clientOptions),
         CommandSpecification(
             name: .federationRevoke, summary: "revoke a site's or a node's membership",
             discussion:

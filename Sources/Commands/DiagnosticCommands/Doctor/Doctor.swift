@@ -29,7 +29,9 @@ package enum DoctorCommand {
     package static func run(_ invocation: Invocation) throws(CommandFailure) {
         let path = invocation.text(.doctorConfig) ?? ""
         try StateLink.check(file: path)
-        let configuration = try ConfigurationLoader.read(path)
+        let written = try ConfigurationLoader.read(path)
+        var follower = AddressFollower(stateDirectory: written.stateDirectory)
+        let configuration = follower.apply(to: written)
         let asJSON = invocation.flag(.json)
         if invocation.flag(.firewall) {
             let request = FirewallRequest(configuration)

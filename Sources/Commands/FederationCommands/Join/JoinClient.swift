@@ -1,6 +1,7 @@
 import CLinux
 import Configuration
 import Membership
+import NodeFolder
 import OperatingSystem
 import Transport
 import Trust
@@ -26,6 +27,11 @@ struct JoinClient: Sendable {
         let ledger: TrustLedger
         /// This machine's local address on the connection to the federation.
         let localAddress: String
+    }
+
+    private struct Refusal: Decodable {
+        struct Cause: Decodable { let code: String }
+        let error: Cause
     }
 
     /// Timeout of the whole join.
@@ -91,12 +97,20 @@ struct JoinClient: Sendable {
         // 2) Send the secret, but only after verifying the peer of whichever connection carries it.
         var allNames = names
         if !local.isEmpty, !allNames.contains(local) { allNames.append(local) }
-        let body = JoinJSON.encode(
-            JoinRequest(
-                secret: Base64.encodeURL(token.secret), request: Base64.encode(request.der), node: node, names: allNames))
-        let joinReply = try await send(
-            worker, upstream, EnrolmentRoutes.joinPath, body, EnrolmentRoutes.maxResponseBytes, deadline
-        ) { (stream) throws(TransportError) in try check.verifyServer(stream, ledger) }
+        func ask(for names: [String]) async throws(JoinFailure) -> BufferedHTTPResponse {
+            let body = JoinJSON.encode(
+                JoinRequest(
+                    secret: Base64.encodeURL(token.secret), request: Base64.encode(request.der), node: node, names: names))
+            return try await send(
+                worker, upstream, EnrolmentRoutes.joinPath, body, EnrolmentRoutes.maxResponseBytes, deadline
+            ) { (stream) throws(TransportError) in try check.verifyServer(stream, ledger) }
+        }
+        var joinReply = try await ask(for: allNames)
+        // Another site may run on this machine, or have had its address. Nodes know each other without addresses in their certificates.
+        if JSONCoding.decode(Refusal.self, joinReply.body)?.error.code == "address_taken" {
+            let foreign = allNames.filter { !MachineNames.leadsHere($0) }
+            if foreign != allNames { joinReply = try await ask(for: foreign) }
+        }
         let response = try check.verifiedResponse(
             joinReply, ledger, request: request, node: acceptsEarlierName ? nil : node)
         return Outcome(response: response, ledger: ledger, localAddress: local)

@@ -20,12 +20,14 @@ package struct TLSConfiguration: Equatable, Sendable {
 extension NodeConfiguration {
     /// Warns if the node issues its own certificate, and not for the name that it advertises. Reads the issuer's files.
     package var certificateWarnings: [String] {
-        guard let authority = try? tls?.authority(), let address = WebAddress(apiURL), !authority.covers(address.host) else {
-            return []
-        }
-        return [
-            "the API's certificate is not for \(address.host), so clients refuse it: run meshnode hostname \(address.host)"
-        ]
+        guard let host = uncertifiedAPIHost else { return [] }
+        return ["the API's certificate is not for \(host), so clients refuse it: run meshnode hostname \(host)"]
+    }
+
+    /// The API's advertised host, if the node certifies the API itself and cannot do so for that one.
+    package var uncertifiedAPIHost: String? {
+        guard let authority = try? tls?.authority(), let host = WebAddress(apiURL)?.host else { return nil }
+        return authority.covers(host) ? nil : host
     }
 }
 

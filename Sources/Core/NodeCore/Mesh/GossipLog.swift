@@ -1,4 +1,5 @@
 import Base
+import CLinux
 import Gossip
 import OperatingSystem
 
@@ -6,6 +7,7 @@ import OperatingSystem
 struct GossipLog: Sendable {
     let me: NodeID
     let log: Logger
+    let twinWatch = TwinWatch()
 
     func note(_ change: Change) {
         switch change {
@@ -30,9 +32,10 @@ struct GossipLog: Sendable {
             log.warnThrottled("wrong \(expected)", "\(found) answers where \(expected) should be")
         case .generationRaised(let from, let to):
             log.warning("generation raised from \(from) to \(to): another node has our name, or our state was rolled back")
+        case .signedElsewhere: twinWatch.note(now: mesh_monotonic_ns())
         case .notPublished(let kind, let reason): log.error("our \(kind) could not be signed: \(reason)")
         case .greylisted(let peer, let score):
-            log.warning(
+            log.finding(.peer).warning(
                 "\(peer) is greylisted and ignored for a while: it sent data that no honest node sends (\(score) points)")
         case .equivocated(let node, let kind):
             log.warnThrottled(

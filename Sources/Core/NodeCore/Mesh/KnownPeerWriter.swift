@@ -46,7 +46,8 @@ package final class KnownPeerWriter {
                 if failed.exchange(false, ordering: .relaxed) { log.info("the last known mesh is saved again") }
             } catch {
                 guard !failed.exchange(true, ordering: .relaxed) else { return }
-                log.warning("the last known mesh cannot be saved, a restart will need its seeds: \(error.message)")
+                log.finding(.storage).warning(
+                    "the last known mesh cannot be saved, a restart will need its seeds: \(error.message)")
             }
         }
     }
@@ -69,7 +70,7 @@ package final class KnownPeerWriter {
             let others = opened.nodes.filter { $0.site != me.site || $0.node != me.node }
             return (KnownPeerWriter(Writer(opened.store, log), stored: others), KnownPeers(others, ledger: ledger))
         } catch {
-            log.warning("the last known mesh cannot be saved, this node needs its seeds: \(error.message)")
+            log.finding(.storage).warning("the last known mesh cannot be saved, this node needs its seeds: \(error.message)")
             return (nil, KnownPeers([], ledger: ledger))
         }
     }

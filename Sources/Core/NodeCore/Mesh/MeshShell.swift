@@ -79,7 +79,7 @@ package actor MeshShell {
     let generationStore: GenerationStore
     package let memory: KnownPeerWriter?
     package nonisolated let log: Logger
-    let gossipLog: GossipLog
+    nonisolated let gossipLog: GossipLog
     /// The exchanges that continue after their timeout, with their addresses.
     var lateExchanges: [ExchangeID: String] = [:]
     package let audit: AuditLog
@@ -320,6 +320,12 @@ extension MeshShell {
         perform(machine.forget(where: gate.isWithdrawn, now: now, wallSeconds: wallSeconds))
         applyLocalChange()
     }
+
+    /// Whether a second machine publishes records under this node's name.
+    package nonisolated var hasTwin: Bool { gossipLog.twinWatch.hasTwin(now: mesh_monotonic_ns()) }
+
+    /// Also looks for other nodes at this address, for as long as this node runs.
+    package func addSeed(_ address: HostAndPort) { machine.addSeed(address.description) }
 
     package var formerMemberAddresses: Set<String> { machine.formerMemberAddresses }
 

@@ -32,7 +32,8 @@ extension TrustLedger {
         }
         // An admission after the whole site's revocation counts its nodes anew.
         let since = revocations.first { $0.node == nil }?.revokedAt ?? 0
-        let revoked = revocations.count { $0.node != nil && $0.node != node && $0.revokedAt > since }
+        let ended = revocations.filter { $0.reason != Revocation.replacementReason }
+        let revoked = ended.count { $0.node != nil && $0.node != node && $0.revokedAt > since }
         return admitted - revoked <= 1
     }
 }

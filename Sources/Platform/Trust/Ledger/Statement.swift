@@ -85,6 +85,8 @@ public struct Revocation: Codable, Sendable, Equatable {
 
     /// The reason of a revocation for which the member itself has asked.
     public static let departureReason = "it has left the federation"
+    /// The reason of a revocation after which the name goes on with a new certificate.
+    public static let replacementReason = "a new invitation has given its name a new certificate"
 
     public init(site: String, node: String? = nil, revokedAt: UInt64, expires: UInt64, reason: String) {
         self.site = site
