@@ -101,6 +101,33 @@ def site(tmp_path_factory: pytest.TempPathFactory, stub: Stub):
             yield running
 
 
+def test_an_outage_of_globus_is_one_finding_that_names_it(tmp_path: pathlib.Path, stub: Stub) -> None:
+    secret = tmp_path / "secret"
+    secret.write_text(SECRET)
+    secret.chmod(0o600)
+    with emulation(tmp_path) as globus:
+        backend = {"kind": "globusCompute", "endpoint": ENDPOINT, "server": {"url": f"http://127.0.0.1:{stub.port}"}}
+        configuration = write_configuration(
+            tmp_path, Authority("tests", tmp_path / "ca").issue("other", "o1"), "tests",
+            models=[{"id": name, "backend": backend} for name in ("one", "two", "three")],
+            health={"intervalSeconds": 0.5},
+            globusCompute={"clientId": CLIENT, "secretFile": str(secret), "statusSeconds": 1,
+                           "services": {"auth": globus.url, "groups": globus.url, "compute": globus.url}})
+        site = Site("http://" + json.loads(configuration.read_text())["listen"]["api"], globus)
+
+        def findings() -> list[dict]:
+            return httpx.get(f"{site.api}/mesh/health", headers={"Authorization": f"Bearer {TOKEN}"}).json()["findings"]
+
+        httpx.post(f"{globus.url}/emulation/faults", json={"down": ["compute"]}).raise_for_status()
+        with serving(configuration):
+            wait_for("a finding", lambda: "Globus Compute is not available" in findings()[0]["what"], REQUEST_SECONDS)
+            (finding,) = findings()
+            assert len(finding["models"]) == 3 and "the server is not at fault" in finding["advice"]
+            assert "Globus Compute is not available" in site.chat("one").json()["error"]["message"]
+            globus.heal()
+            wait_for("the finding goes", lambda: all(each["name"] != "backend" for each in findings()), REQUEST_SECONDS)
+
+
 def test_asking_for_a_models_state_never_starts_a_job(tmp_path: pathlib.Path):
     """A templated endpoint reports no nodes: a status task there could make it submit a job. One with an idle worker is asked."""
     templated, reporting = ENDPOINT, "33333333-3333-4333-8333-333333333333"

@@ -48,6 +48,8 @@ struct EndpointAssessment: Sendable {
     /// Whether one of this node's tasks is running there.
     var isBusy = false
     var jobIdleSeconds = 120.0
+    /// Why the service gave no status the last time that it was asked.
+    var serviceFault: String?
     /// Monotonic nanoseconds.
     var now: UInt64
 
@@ -60,6 +62,8 @@ struct EndpointAssessment: Sendable {
         if let failure = history.failure(now: now) {
             observation.reason = failure
             observation.endsStart = true
+        } else if endpoint == .unknown, observation.state == .disconnected, let serviceFault {
+            observation.reason = serviceFault
         } else if history.isStalled, observation.reason == nil {
             observation.reason =
                 observation.state == .starting

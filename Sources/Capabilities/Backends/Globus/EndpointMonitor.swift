@@ -1,3 +1,4 @@
+import APITypes
 import Base
 import CLinux
 import Globus
@@ -36,6 +37,7 @@ final class EndpointMonitor: Sendable {
         var reportedAt: UInt64 = 0
         var endpoint = EndpointAssessment.Endpoint.unknown
         var endpointAt: UInt64 = 0
+        var serviceFault: String?
         /// Nil if the endpoint does not report them.
         var workers: Int?
         var consoleNodes: Int?
@@ -96,14 +98,14 @@ final class EndpointMonitor: Sendable {
     /// Updates each model's state from what is known; returns true if any changed.
     private func updateModels() -> Bool {
         let now = mesh_monotonic_ns()
-        let (endpoint, consoleNodes) = polled.withLock { ($0.endpoint, $0.consoleNodes) }
+        let (endpoint, consoleNodes, serviceFault) = polled.withLock { ($0.endpoint, $0.consoleNodes, $0.serviceFault) }
         let isBusy = backend.callbacks.hasWorked(at: backend.userEndpoint, withinSeconds: 0)
         var hasChanged = false
         for (model, backend) in models {
             let assessment = EndpointAssessment(
                 endpoint: endpoint, report: report(of: model, now: now), consoleNodes: consoleNodes,
                 history: backend.history,
-                isBusy: isBusy, jobIdleSeconds: backend.settings.jobIdleSeconds, now: now)
+                isBusy: isBusy, jobIdleSeconds: backend.settings.jobIdleSeconds, serviceFault: serviceFault, now: now)
             backend.lacksJob = assessment.lacksJob
             var observation = assessment.observation
             observation.slots = slots(of: model, countedWorkers: backend.history.workers)
@@ -137,7 +139,11 @@ final class EndpointMonitor: Sendable {
             if status.isOnline, managers == nil { await readConsole(now: now) }
         } catch {
             log("the status of endpoint \(backend.settings.endpoint) is unavailable: \(error)")
-            polled.withLock { if now &- $0.endpointAt >= Self.endpointStatusLifetime { $0.endpoint = .unknown } }
+            let isOutage = [.unavailable, .protocolViolation, .rateLimited].contains(error.code)
+            polled.withLock { state in
+                state.serviceFault = isOutage ? GlobusFault.outage : GlobusFault.refusal
+                if now &- state.endpointAt >= Self.endpointStatusLifetime { state.endpoint = .unknown }
+            }
         }
     }
 
