@@ -42,7 +42,8 @@ package struct UsageCapability: Capability {
         registerFailures(in: &registry)
         registerReceipts(in: &registry)
         registerProvenance(in: &registry)
-        registry.peerRoutes += reconciler.routes + [requests.route, siteUsage.route, provenance?.route].compactMap(\.self)
+        registry.peerRoutes +=
+            reconciler.routes + [restorer.route, requests.route, siteUsage.route, provenance?.route].compactMap(\.self)
         registry.metrics.append(addMetrics)
         registry.tokensTodayByKey = tokensTodayByKey
         registry.personalData += [ReceiptHistory(ring: recorder.ring, writer: recorder.receipts), recorder.accounts]
@@ -50,6 +51,8 @@ package struct UsageCapability: Capability {
         let writers: [(any DatabaseWriter)?] = [recorder.receipts, recorder.requests, recorder.accounts]
         registry.databaseWriters += writers.compactMap(\.self)
     }
+
+    private var restorer: AccountRestorer { AccountRestorer(writer: recorder.accounts, node: node) }
 
     private func addMetrics(to page: inout MetricsPage) {
         recorder.metrics.addEntered(to: &page)
@@ -62,6 +65,7 @@ package struct UsageCapability: Capability {
 
     package func start() {
         reconciler.start()
+        restorer.start()
         recorder.accounts.start { api.inFlightCount > 0 || meshState.localModels.contains { $0.gate.counts.running > 0 } }
     }
 

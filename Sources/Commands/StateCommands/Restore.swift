@@ -1,3 +1,4 @@
+import Base
 import Configuration
 import Glibc
 import Membership
@@ -6,6 +7,7 @@ import OperatingSystem
 import QuotasSettings
 import Storage
 import Trust
+import UsageSettings
 
 /// Replaces a node's state with a backup. The previous state is moved aside, not deleted, and data that must not be rolled back is preserved.
 struct Restore {
@@ -42,6 +44,7 @@ struct Restore {
         try raiseGeneration(in: new)
         if !keepsFederation { try mergeStatements(in: new) }
         try preserveQuotas(in: new)
+        try noteLostUsage(in: new)
         let old = StateDirectory.files(among: DirectoryNames.all(in: directory)).filter { !isRetained($0) }
         outcome.previousState = try StateSwap(directory: directory).swap(old, for: new)
         return outcome
@@ -108,6 +111,13 @@ struct Restore {
     private func preserveQuotas(in new: String) throws(CommandFailure) {
         guard QuotaFile.memory(in: directory) != nil else { return }
         try Self.copy("\(directory)/\(QuotaFile.name)", to: "\(new)/\(QuotaFile.name)")
+    }
+
+    /// Has the node ask others for their records of the time since the backup.
+    private func noteLostUsage(in new: String) throws(CommandFailure) {
+        var lost = LostUsage(directory: new)
+        lost.add(since: UInt64(clamping: Timestamp.seconds(manifest.at) ?? 0) * 1000)
+        try orFail { try lost.save(in: new) }
     }
 
     // MARK: Files

@@ -45,7 +45,7 @@ extension AccountStore {
         }
     }
 
-    private func transaction<Result>(
+    func transaction<Result>(
         matching rows: [AccountRow], _ body: (inout GroupedMatches, borrowing Database) throws(StorageError) -> Result
     ) throws(StorageError) -> Result {
         let me = me
@@ -134,9 +134,7 @@ extension AccountStore {
             return
         }
         if !isAgreed { try apply(agreement, to: ours, database) }
-        var settled = try database.statement("DELETE FROM disputes WHERE requestId = ?1 AND entry = ?2 AND server = ?3")
-        try bindPrimaryKey(of: ours, &settled)
-        try settled.run()
+        try settleDispute(of: ours, database)
         tally.agreed += 1
         guard ours.isSiteBatch, ours.server != me, !isAgreed else { return }
         // The entry node determines the user; the serving node only the usage.
@@ -237,7 +235,7 @@ extension AccountStore {
     }
 
     /// The time before which records exist only as totals.
-    private static func oldestRecord(_ database: borrowing Database) throws(StorageError) -> Int64 {
+    static func oldestRecord(_ database: borrowing Database) throws(StorageError) -> Int64 {
         guard try database.integer("SELECT 1 FROM totals LIMIT 1") != nil else { return 0 }
         return try database.integer(
             """
@@ -284,7 +282,7 @@ extension AccountStore {
     }
 
     /// Maximum tokens of one adopted request; larger than any model's context.
-    private static let maxAdoptedTokens = 1 << 24
+    static let maxAdoptedTokens = 1 << 24
 
     /// Our record of the same request, wherever it was served; nil if the request did not arrive at this node.
     private static func localRow(of row: AccountRow, _ database: borrowing Database) throws(StorageError) -> AccountRow? {
@@ -335,6 +333,12 @@ extension AccountStore {
         try insert.bind(11, theirs.map { Int64($0.outputTokens) })
         try insert.run()
         try database.execute("DELETE FROM disputes WHERE id <= (SELECT max(id) FROM disputes) - \(maxDisputes)")
+    }
+
+    static func settleDispute(of row: AccountRow, _ database: borrowing Database) throws(StorageError) {
+        var settled = try database.statement("DELETE FROM disputes WHERE requestId = ?1 AND entry = ?2 AND server = ?3")
+        try bindPrimaryKey(of: row, &settled)
+        try settled.run()
     }
 
     /// The stored disputes, newest first.

@@ -91,6 +91,8 @@ struct GroupedMatches {
         return try found.step()
     }
 
+    func contains(_ row: AccountRow) -> Bool { !find(row).isEmpty }
+
     /// Whether the request has a grouped record that is not all there is about it.
     func isDuplicated(_ row: AccountRow, _ database: borrowing Database) throws(StorageError) -> Bool {
         let count = find(row).count
