@@ -109,8 +109,10 @@ def test_only_its_user_sees_the_prompt_until_it_is_deleted(node, end):
         node.run("purge", "--user", "user")
     else:
         node.configure(batches={"keptDays": 1})
+        node.kill()
         node.clock.set(86_500)
-        node.restart()
+        node.clock.confirm(next(node.path.parent.rglob("clock.json")).parent)
+        node.start()
     wait_for("the prompt is gone", lambda: not files_with_prompt(), SECONDS)
     assert node.client.get(summary).status_code == 404
 
