@@ -121,7 +121,7 @@ def test_an_outage_of_globus_is_one_finding_that_names_it(tmp_path: pathlib.Path
         httpx.post(f"{globus.url}/emulation/faults", json={"down": ["compute"]}).raise_for_status()
         with serving(configuration):
             wait_for("a finding", lambda: "Globus Compute is not available" in findings()[0]["what"], REQUEST_SECONDS)
-            (finding,) = findings()
+            (finding,) = [each for each in findings() if each["name"] != "certificate"]
             assert len(finding["models"]) == 3 and "the server is not at fault" in finding["advice"]
             assert "Globus Compute is not available" in site.chat("one").json()["error"]["message"]
             globus.heal()

@@ -52,7 +52,7 @@ ARGUMENTS = {
     "block": "user bob --reason test", "unblock": "user bob", "isolate": "--reason test", "purge": "--user bob",
     "users add": "ann", "users link": "ann", "users remove": "ann", "keys extend": "ann",
     "top": "--once", "usage report": "--month 2026-12",
-    "federation invite": "guest", "federation revoke": "guest --reason test",
+    "federation invite": "guest", "federation reach": "127.0.0.1:9", "federation revoke": "guest --reason test",
 }
 #: These read the federation's keys before they call the node.
 NEED_FILES = {"federation rollover", "federation site-root"}

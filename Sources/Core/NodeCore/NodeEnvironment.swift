@@ -26,15 +26,12 @@ package final class NodeEnvironment: Sendable {
     /// Whether the state directory is that of an earlier run.
     package let hasRunBefore: Bool
     private let syslog: SyslogSink?
-    private let retentionClock: RetentionClockFile
 
     /// - Throws: a failure with exit code 1 and one line that names the unusable resource.
     package init(_ configuration: NodeConfiguration, log: Logger) throws(CommandFailure) {
         (self.configuration, self.log) = (configuration, log)
         me = NodeID(site: configuration.site, node: configuration.node)
         hasRunBefore = GenerationStore.stored(in: configuration.stateDirectory) != nil
-        retentionClock = RetentionClockFile(directory: configuration.stateDirectory, log: log)
-        retentionClock.start()
         let disk = StorageThread()
         try orFail { try disk.start() }
         self.disk = disk
@@ -54,7 +51,6 @@ package final class NodeEnvironment: Sendable {
 
     /// Writes and sends the audit entries that are still queued.
     package func stop() {
-        retentionClock.save()
         let audit = audit
         Signals.finish(until: { syslog?.isEmpty ?? true }, { await audit.flush() })
     }

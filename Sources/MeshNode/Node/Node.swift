@@ -46,6 +46,7 @@ enum ServeCommand {
 /// The node that `meshnode serve` runs: the core and the list of capabilities. Used by the main thread only.
 final class Node {
     private let environment: NodeEnvironment
+    private let retentionClock: RetentionClockFile
     private let api: NodeAPI
     private let mesh: MeshShell
     private let ports: Ports
@@ -86,6 +87,8 @@ final class Node {
         PendingRestore.run(in: configuration.stateDirectory, federation: configuration.federation, log: log)
         let changesFederation = FederationChange.isPending(configuration)
         try FederationChange.complete(configuration, log: log)
+        retentionClock = RetentionClockFile(directory: configuration.stateDirectory, log: log)
+        retentionClock.start()
         environment = try NodeEnvironment(configuration, log: log)
         for warning in configuration.warnings { log.warning(warning) }
         let parts = try NodeParts(environment)
@@ -334,6 +337,7 @@ final class Node {
         }
         for capability in capabilities { capability.stop() }
         environment.stop()
+        retentionClock.save()
         StateDirectory.settle(configuration.stateDirectory)
         for writer in api.registry.current.databaseWriters where writer.waitingCount > 0 {
             log.error(

@@ -28,8 +28,8 @@ final class Registrar: Enrolment {
     }
     /// Whether a node is alive by what this one hears of it, or answers a call.
     private let answers: @Sendable (NodeID) async -> Bool
-    /// This machine's host names.
-    private let hostNames: @Sendable () -> [String]
+    /// This machine's host names, once they are looked up. No join waits for a name server.
+    private let hostNames = Snapshot<[String]?>(nil)
     /// Distributes a statement signed here to all nodes.
     private let publish: @Sendable ([UInt8]) async -> Void
     private let recordEvent: FederationEventRecorder
@@ -47,9 +47,9 @@ final class Registrar: Enrolment {
         initialAddress = address
         self.mesh = mesh
         self.answers = answers
-        self.hostNames = hostNames
         self.publish = publish
         self.recordEvent = recordEvent
+        Task { [names = self.hostNames] in names.replace(with: await onThread(hostNames)) }
     }
 
     // MARK: Inviting
@@ -163,7 +163,7 @@ final class Registrar: Enrolment {
                 .join, source, subject,
                 grant.isRepeated ? "the same certificate again, to the same key" : "certificate issued")
             var response = response(grant)
-            response.hostNames = await onThread(hostNames)
+            response.hostNames = hostNames.current
             return EnrolmentResponse(body: JoinJSON.encode(response))
         } catch {
             // Put the cause in the subject, because the audit log merges identical entries.

@@ -74,8 +74,7 @@ struct CommandGroup {
                     "share one machine's models, and let people in"),
                 Row([.federationCreate, .federationJoin, .federationLeave], "start, join or leave a federation"),
                 Row([.federationInvite, .federationInvites, .federationSign], "admit sites"),
-                Row([.federationMembers, .federationRevoke], "list and remove members"),
-                Row([.federationReach], "contact a node at its new address"),
+                Row([.federationMembers, .federationReach, .federationRevoke], "list, contact and remove members"),
                 Row([.federationRenew, .federationRollover, .federationSiteRoot], "manage certificates and roots"),
             ]),
         CommandGroup(
