@@ -202,4 +202,3 @@ def test_with_default_settings_a_job_that_cannot_reach_its_node_ends_and_says_so
             lambda: "cannot reach the node at 127.0.0.1:9" in sites.gpu.command("status", "--json").stdout,
             SECONDS,
         )
-        print(sites.gpu.command("status").stdout, sites.gpu.command("jobs").stdout)

@@ -82,7 +82,7 @@ def test_share_stop_ends_the_node_and_names_its_job(lab, model):
     assert "share stop" in login.attempt("share").stderr
     output = login.run("share", "stop")
     assert "has ended" in output and "job 1 of tiny goes on" in output
-    assert login.run("share", "stop") == "the node is not running\n"
+    assert login.run("share", "stop") == "the node is not running"
 
 
 def test_a_model_with_a_batch_is_removed_only_by_force(lab, model):

@@ -86,7 +86,8 @@ def test_a_private_service_that_fails_is_no_finding_elsewhere(sites, service):
     sites.a.reload()
     sites.b.await_state("failed", "unique")
     [finding] = findings(sites.a)
-    assert (finding["name"], finding["level"]) == ("account", "fail") and "refuses the site's own key" in finding["what"]
+    assert (finding["name"], finding["level"]) == ("account", "fail")
+    assert "refuses the site's own key" in finding["what"]
     assert not findings(sites.b)
 
 

@@ -19,7 +19,7 @@ CREDIT_SECONDS = 15
 STATUSES = (None, None, None, 400, 403, 404, 429, 500)
 
 
-class PaidService(HostedService):
+class PaidService(HostedService):  # type: ignore[misc]  # The package testkit is not checked.
     def __init__(self, recorder: Recorder, seed: int) -> None:
         super().__init__("/v1", (PAID_MODEL,))
         self.recorder = recorder

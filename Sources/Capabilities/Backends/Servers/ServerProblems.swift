@@ -21,7 +21,7 @@ struct ServerProblems {
         }
         guard !shared.isEmpty else { return [] }
         let what = "all users share the prompt cache of \(shared.map(\.id).sorted().listed): its server takes no cache_salt"
-        let advice = "set backend.engine if the node has mistaken its server, or accept this with promptCache: \"all\""
+        let advice = "name its engine if the node has mistaken its server, or accept this with promptCache: \"all\""
         return [NodeProblem("cache", at: node, what, advice: advice)]
     }
 

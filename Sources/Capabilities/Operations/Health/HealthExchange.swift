@@ -79,6 +79,7 @@ struct HealthExchange {
         return problems.reduce(observed.all) { findings, problem in
             var cause = Finding.warn(problem.name, problem.what, problem.advice)
                 .about(site: problem.site ?? meshState.me.site, node: problem.node)
+            if problem.name == "job" { cause.model = problem.models.first }
             cause.models = problem.models.isEmpty ? nil : problem.models
             switch problem.separation {
             case .none: return findings.explained(by: cause)

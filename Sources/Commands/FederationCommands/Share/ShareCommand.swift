@@ -60,7 +60,8 @@ package enum ShareCommand {
             guard address.bindProblem != nil else { continue }
             let free = ListenAddress(
                 address: address.address, port: NodeAddresses.freePort(address.address, from: address.port))
-            guard address.isLoopback, fixedBy == nil, free.bindProblem == nil else {
+            let opened = name == "mesh" ? addressForJobs(configuration, invocation) : nil
+            guard address.isLoopback && fixedBy == nil || opened != nil, free.bindProblem == nil else {
                 throw CommandFailure(
                     exitCode: 1,
                     message:
@@ -68,10 +69,25 @@ package enum ShareCommand {
             }
             var editor = try NodeFileEditor(locking: folder.configurationFile)
             try editor.set(name, of: "listen", to: Quoting.json(free.description))
+            if let opened {
+                let moved = HostAndPort(host: opened.host, port: free.port)
+                try editor.set(name, of: "advertise", to: Quoting.json("https://\(moved)"))
+            }
             try editor.save()
             Output.note("warning: another user has taken \(address), so send no key there: listen.\(name) is now \(free)")
+            if opened != nil { Output.note("jobs and sites that know only the old port cannot reach this node") }
         }
         return try ConfigurationLoader.read(folder.configurationFile)
+    }
+
+    /// The advertised address of a mesh port as `add` opens it. Nil if the user has chosen the port, or the node has joined others.
+    private static func addressForJobs(_ configuration: NodeConfiguration, _ invocation: Invocation) -> HostAndPort? {
+        let jobs = configuration.submittedJobs
+        guard configuration.listen.mesh.isWildcard, configuration.seeds.isEmpty, !invocation.has(.sharedMesh),
+            !invocation.has(.advertiseMesh), !jobs.isEmpty, jobs.allSatisfy({ $0.backend.nodeAddress == nil })
+        else { return nil }
+        let advertised = configuration.advertise.mesh.flatMap { HostAndPort(meshURL: $0) }
+        return advertised?.port == configuration.listen.mesh.port ? advertised : nil
     }
 
     /// The options apply only the first time. The same command can be repeated, but another must not seem to have worked.

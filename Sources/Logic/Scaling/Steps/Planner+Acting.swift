@@ -54,7 +54,7 @@ extension Planner {
         let wanted = wantedServers(now: now)
         let wantedJobs = max(wanted.count - situation.otherServers, 0)
         let reason = reasonForFewer(wanted)
-        directives += releaseJobsWithoutServer(wanted: wantedJobs, reason: reason)
+        directives += releaseJobsWithoutServer(wanted: wantedJobs, reason: reason, now: now)
         directives += releaseSurplusServers(wanted: wantedJobs, reason: reason)
         return directives
     }
@@ -66,14 +66,15 @@ extension Planner {
         return "it is not needed"
     }
 
-    private mutating func releaseJobsWithoutServer(wanted: Int, reason: String) -> [Directive] {
+    private mutating func releaseJobsWithoutServer(wanted: Int, reason: String, now: Double) -> [Directive] {
         let excess = max(memory.jobs.count(where: \.isPlanned) - wanted, 0)
         let planned = indices { $0.isPlanned && !$0.isServing }.sorted { progress(of: $0) < progress(of: $1) }
         var directives = planned.prefix(excess).map { release($0, reason) }
         // One that is being ended goes by itself, and may be requeued. The others may come back, until enough servers answer without them.
         let isReplaced = memory.jobs.count { $0.isPlanned && $0.isServing } >= wanted
         for index in indices(where: { $0.isLive && !$0.isPlanned && !$0.isServing }) where isReplaced {
-            guard wanted == 0 || memory.jobs[index].run?.isEnding == false else { continue }
+            let job = memory.jobs[index]
+            guard wanted == 0 || job.run?.isEnding == false, !awaitsCause(ofEnd: job, now: now) else { continue }
             directives.append(release(index, wanted == 0 ? reason : "its successor answers"))
         }
         return directives
