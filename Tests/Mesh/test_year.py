@@ -94,6 +94,15 @@ def test_a_founder_that_has_moved_finds_its_expired_members(labs: list[SharingLa
     year.await_federation()
 
 
+@pytest.mark.long
+def test_an_expired_member_names_its_new_address(year: Year) -> None:
+    founder, member = year.labs
+    year.switch_off(10, moving=year.labs)
+    await_finding(member, "is not renewed")
+    assert run_as_printed(founder, await_advice(member, REACH)).returncode == 0
+    year.await_federation()
+
+
 def test_an_address_behind_nat_stays_and_a_lost_one_is_a_finding(labs: list[SharingLab]) -> None:
     forwarded, direct, _ = labs
     for lab, options in (forwarded, ["--address", f"192.0.2.7:{MESH_PORT}"]), (direct, []):

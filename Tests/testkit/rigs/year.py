@@ -13,7 +13,7 @@ import httpx
 from testkit.processes import wait_for
 from testkit.rigs import namespace
 from testkit.rigs.lab import PORT, SECONDS, bearer, question
-from testkit.rigs.labs import SharingLab
+from testkit.rigs.labs import MESH_PORT, SharingLab
 from testkit.rigs.sites import DAY, Clock
 
 #: A host's two addresses are this far apart, within its network.
@@ -134,6 +134,8 @@ class Year:
             for command in advised(lab, REACH):
                 run_as_printed(next(other for other in self.labs if other is not lab), command)
         for member in self.members:
+            for command in advised(member, "meshnode federation reach HOST:PORT"):
+                run_as_printed(member, command.replace("HOST:PORT", f"{self.founder.host.address}:{MESH_PORT}"))
             for join, invite in zip(advised(member, JOIN), advised(member, INVITE)):
                 run_as_printed(member, join, stdin=run_as_printed(self.founder, invite).stdout)
 
@@ -164,6 +166,11 @@ class Year:
         }
         name = chance.choice(list(events))
         print(f"day {self.days}: {name}")
+        day, keys = self.days, self.key_owners()
         events[name]()
         self.await_federation(self.follow_advice)
-        assert all("alice" in each.run("keys", "list", "--all") for each in self.labs)
+        assert self.days > day or self.key_owners() == keys
+
+    def key_owners(self) -> list[str]:
+        """The labs that have the key of their first day."""
+        return [lab.name for lab in self.labs if "alice" in lab.run("keys", "list", "--all")]

@@ -102,6 +102,8 @@ extension TrustService {
             advice = "check this machine's clock, and the files of trust.issuer"
         } else if FinalRefusal(in: failure) != nil {
             advice = Recovery.advice(site: me.site, certificateFile: trust.files.certificateFile)
+        } else if let address = addressChange.current?.current {
+            advice = "the node keeps trying; if the founder has moved too, run there: meshnode federation reach \(address)"
         } else {
             advice = "the node keeps trying; if the founder has a new address: meshnode federation reach HOST:PORT"
         }
