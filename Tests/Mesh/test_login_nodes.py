@@ -15,6 +15,7 @@ import pytest
 from testkit.rigs.harness import PROGRAM
 from testkit.rigs.lab import OLLAMA_PORT, PORT, SECONDS, URL, WORKSTATION, Lab
 from testkit.rigs.login_nodes import LoginNodes
+from testkit.stand_ins.model_hub import model_files, write_model
 
 STRANGER = 54321
 
@@ -99,6 +100,16 @@ def test_a_stranger_on_the_nodes_port_gets_no_token(cluster):
             assert f"user {STRANGER} listens" in refusal(first, "status")
         assert f"the page is at http://127.0.0.1:{PORT + 1}" in first.start("share")
         first.run("status")
+
+
+def test_a_mesh_port_that_was_opened_for_jobs_moves_if_a_stranger_takes_it(cluster):
+    first = cluster.first
+    first.run("share", "--systemd")
+    first.run("add", write_model(cluster.folder / "tiny", model_files()), "--scheduler", "slurm", "--force")
+    with stranger_at(first, 8201):
+        assert "listen.mesh is now 0.0.0.0:8202" in first.start("share")
+        first.run("status")
+    assert ":8201" not in (first.shared / "node.json5").read_text()
 
 
 def test_after_the_loss_of_its_state_it_starts_again(cluster):

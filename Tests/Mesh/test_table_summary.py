@@ -109,6 +109,10 @@ def test_only_its_user_sees_the_prompt_until_it_is_deleted(node, end):
         node.run("purge", "--user", "user")
     else:
         node.configure(batches={"keptDays": 1})
+        for leap_seconds, status in [(86_500, 404), (0, 200)]:
+            node.clock.set(leap_seconds)
+            node.restart()
+            assert node.client.get(summary).status_code == status
         node.kill()
         node.clock.set(86_500)
         node.clock.confirm(next(node.path.parent.rglob("clock.json")).parent)

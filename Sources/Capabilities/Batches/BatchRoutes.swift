@@ -190,7 +190,9 @@ extension BatchesCapability {
     func handleBatchQuery(_ query: StoredObjectQuery, _: StoredObjectID, _ requester: StoredObjectRequester) async
         -> MeshResponse
     {
-        guard let job = manager?.find(query.id), !job.isResponse, requester.owns(job.manifest.owner) else {
+        guard let job = manager?.find(query.id), !job.isResponse, requester.owns(job.manifest.owner),
+            manager?.isShown(job) == true
+        else {
             if manager?.isLoaded == false {
                 return .refusal(503, "batches_not_read_yet", "this node has just started: try again in a moment")
             }

@@ -75,11 +75,11 @@ extension BatchesCapability {
                 SiteList.Item(position: ListPosition(file.createdAt, file.id)) { JSONWriter.text(file.write) }
             }
         case .batches:
-            let jobs = manager.batches.filter { requester.owns($0.manifest.owner) }
+            let jobs = manager.batches.filter { requester.owns($0.manifest.owner) && manager.isShown($0) }
             return jobs.map { job in item(job) { JSONWriter.text(job.write) } }
         case .messageBatches:
             let jobs = manager.all.filter {
-                requester.owns($0.manifest.owner) && $0.manifest.endpoint == MessageBatch.endpoint
+                requester.owns($0.manifest.owner) && $0.manifest.endpoint == MessageBatch.endpoint && manager.isShown($0)
             }
             return jobs.map { job in item(job) { MessageBatch(job).json } }
         }

@@ -245,13 +245,16 @@ package final class BatchManager: Sendable {
     /// - Parameter now: Unix time in seconds.
     func expire(now: UInt64) async {
         await files.expire(now: now)
-        for job in all {
-            let state = job.state
-            guard state.status.isFinal, let end = state.time(of: state.status), end + settings.keptSeconds <= now else {
-                continue
-            }
-            await remove(job)
-        }
+        for job in all where isExpired(job, at: now) { await remove(job) }
+    }
+
+    /// After a leap of the clock, an expired batch is only hidden until the new time has lasted.
+    func isShown(_ job: BatchJob) -> Bool { !isExpired(job, at: wallSeconds()) }
+
+    private func isExpired(_ job: BatchJob, at now: UInt64) -> Bool {
+        let state = job.state
+        guard state.status.isFinal, let end = state.time(of: state.status) else { return false }
+        return end + settings.keptSeconds <= now
     }
 }
 

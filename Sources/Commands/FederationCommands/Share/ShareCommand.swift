@@ -5,6 +5,7 @@ import Configuration
 import Glibc
 import NodeFolder
 import OperatingSystem
+import Transport
 import Trust
 
 /// `meshnode share`: `federation create` the first time, then `serve`.

@@ -307,7 +307,7 @@ private let model = #"models: [{ id: "m", backend: { kind: "openai", url: "http:
                 "8: models[0].backend.url: found"
             ),
             (
-                8, "models: [{ id: 'm', backend: { kind: 'openai', url: 'http://h/?a' } }],",
+                8, "models: [{ id: 'm', backend: { kind: 'openai', url: 'http://h/#a' } }],",
                 "8: models[0].backend.url: found"
             ),
             (
