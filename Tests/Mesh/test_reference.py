@@ -48,7 +48,8 @@ def test_the_reference_has_all_of_each_help_text():
 
 #: What a command needs before it calls the node.
 ARGUMENTS = {
-    "route": "m", "why": "req_0", "pin": "m", "probe": "m", "jobs log": "1", "jobs cancel": "1", "jobs attach": "m",
+    "route": "m", "why": "req_0", "pin": "m", "stop": "m", "probe": "m",
+    "jobs log": "1", "jobs cancel": "1", "jobs attach": "m",
     "block": "user bob --reason test", "unblock": "user bob", "isolate": "--reason test", "purge": "--user bob",
     "users add": "ann", "users link": "ann", "users remove": "ann", "keys extend": "ann",
     "top": "--once", "usage report": "--month 2026-12",
