@@ -41,9 +41,11 @@ def test_open_webui_needs_one_command(lab, holder):
     given = {"MESHNODE_KEY": lab.key} if holder == "alice" else {}
     done = lab.workstation.attempt(*SETUP, **given)
     assert done.returncode == 0 and "Builtin Tools" in done.stderr, done.stderr
+    assert "counted alone" in done.stdout, done.stderr
     written = variables(lab)
     assert (written["ENABLE_OLLAMA_API"], written["DEFAULT_MODELS"]) == ("false", "smol:latest")
     assert (written["RAG_EMBEDDING_MODEL"], written["CHUNK_SIZE"]) == ("minilm:latest", "244")
+    assert (lab.workstation.shared / f"end-users-{holder}.secret").exists()
     key, secret = written["OPENAI_API_KEY"], written["FORWARD_USER_INFO_HEADER_JWT_SECRET"]
     assert key not in done.stdout + done.stderr and secret not in done.stdout + done.stderr
     lab.await_answer(key, "smol", headers=naming("ann", secret))

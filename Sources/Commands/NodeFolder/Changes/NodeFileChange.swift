@@ -170,7 +170,7 @@ package struct NodeFileChange {
         let node = runningNode
         let oldKeys = storedKeys(of: configuration)
         let newKeys = storedKeys(of: next)
-        try pendingKeys.record(sideFiles.filter(\.isSecret).map(\.path) + oldKeys.subtracting(newKeys))
+        try pendingKeys.record(sideFiles.map(\.path).filter(isStoredKey) + oldKeys.subtracting(newKeys))
         let reload: ReloadOutcome?
         do throws(CommandFailure) { reload = try save(reloading: node) } catch {
             pendingKeys.removeAll(but: oldKeys)
@@ -201,7 +201,11 @@ package struct NodeFileChange {
             case .simulated, .globusCompute, .job: nil
             }
         }
-        return Set(files.filter { ConfigurationFile.directory(of: $0) == "\(folder.path)/\(Self.keysFolder)" })
+        return Set(files.filter(isStoredKey))
+    }
+
+    private func isStoredKey(_ path: String) -> Bool {
+        ConfigurationFile.directory(of: path) == "\(folder.path)/\(Self.keysFolder)"
     }
 
     private func save(reloading node: RunningNode?) throws(CommandFailure) -> ReloadOutcome? {
