@@ -199,6 +199,19 @@ def test_without_automatic_probes_the_command_still_runs_one(tmp_path, server):
             assert not findings(node) and node.ask(**TOOLS).status_code == 200
 
 
+def test_stop_runs_the_stop_command_of_a_model_that_has_one(tmp_path, server):
+    stopped = tmp_path / "stopped"
+    models = [
+        entry(server(), start={"command": ["true"], "stop": ["touch", str(stopped)]}),
+        entry(server(), "endless", start={"command": ["true"]}),
+    ]
+    with lone_node(tmp_path, models=models) as node:
+        assert node.ask().status_code == 200
+        assert "has no start.stop" in node.attempt("stop", "endless").stderr
+        wait_for("it is stopped", lambda: node.attempt("stop", "m").returncode == 0, SECONDS)
+        wait_for("the command has run", stopped.exists, SECONDS)
+
+
 def test_a_probe_waits_for_users_and_is_no_use_of_the_model(tmp_path, server):
     def never_answer(*_):
         busy.running = 1

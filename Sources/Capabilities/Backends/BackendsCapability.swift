@@ -101,7 +101,7 @@ package final class BackendsCapability: Capability {
                 health.addUnofferedModels(ids, because: reason)
             }
             for model in self.meshState.localModels {
-                guard let problem = model.driver?.server.problem else { continue }
+                guard let problem = model.driver?.server.problem(of: model.id) else { continue }
                 health.add(NodeHealth.JobProblem(model: model.id, what: problem.what, advice: problem.advice))
             }
             for model in self.meshState.localModels {

@@ -323,7 +323,7 @@ struct JobDriver {
         let problems = model.state.withLock { $0.problems(now: now) }
         let logged = loggedProblems[model.id] ?? []
         for problem in problems where !logged.contains(where: { $0.kind == problem.kind && $0.job == problem.job }) {
-            log.warning("jobs need attention: \(problem.text); \(problem.kind.advice); model=\(model.id)")
+            log.warning("jobs need attention: \(problem.text); \(problem.advice); model=\(model.id)")
         }
         loggedProblems[model.id] = problems.isEmpty ? nil : problems
     }

@@ -105,7 +105,7 @@ extension JobsCapability {
             item.field("kind", problem.kind.rawValue)
             item.field("job", problem.job)
             item.field("what", problem.textForOperators)
-            item.field("advice", problem.kind.advice)
+            item.field("advice", problem.advice)
         }
         item.objects("jobs", JobRow.all(of: state, now: now)) { $1.write(to: &$0) }
     }

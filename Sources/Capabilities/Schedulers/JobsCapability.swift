@@ -82,7 +82,7 @@ package final class JobsCapability: Capability {
                 for problem in problems {
                     health.add(
                         NodeHealth.JobProblem(
-                            model: model.id, what: problem.text, advice: problem.kind.advice, waiting: waiting))
+                            model: model.id, what: problem.text, advice: problem.advice, waiting: waiting))
                 }
             }
         }
@@ -96,7 +96,7 @@ package final class JobsCapability: Capability {
             return problems.filter(\.isFailure).map { problem in
                 NodeProblem(
                     "job", at: configuration.node, "\(model.id) at \(place): \(problem.textForOperators)",
-                    advice: problem.kind.advice, models: [model.id] + tenants.map(\.model.id))
+                    advice: problem.advice, models: [model.id] + tenants.map(\.model.id))
             }
         }
     }

@@ -4,16 +4,17 @@ package struct JobProblem: Sendable, Equatable {
         case rejected, failing, held, unrunnable, overdue, limited, suspended, unlisted, stuck, budget, recipe
         case gpus, crowded, swapping, outdated, loading, faulty, unreachable
 
-        package var advice: String {
+        /// - Parameter job: the argument of a command that it names.
+        fileprivate func advice(job: String) -> String {
             switch self {
             case .rejected: "correct the job's options or its account; meshnode doctor tries them"
-            case .failing: "read its log with meshnode jobs log, and correct its setup or command"
+            case .failing: "read its log with meshnode jobs log \(job), and correct its setup or command"
             case .unreachable: "open the mesh port to compute nodes, or set backend.nodeAddress or backend.proxy"
-            case .held: "release it with scontrol release or qrls, or end it with meshnode jobs cancel"
+            case .held: "release it with scontrol release or qrls, or end it with meshnode jobs cancel \(job)"
             case .unrunnable: "correct the job's options or walltimeSeconds, and reload"
             case .overdue: "check that the queue runs and has hosts that fit the job's options"
             case .limited: "use a queue in which two jobs may run, or accept a gap at each walltime"
-            case .suspended: "use a queue whose jobs are not preempted, or end it with meshnode jobs cancel"
+            case .suspended: "use a queue whose jobs are not preempted, or end it with meshnode jobs cancel \(job)"
             case .unlisted: "check the scheduler's commands as the node's user; its server keeps answering"
             case .stuck: "ask the cluster's administrator to remove the job"
             case .budget: "correct start.nodeHoursPerDay or start.gpuHoursPerDay"
@@ -21,9 +22,9 @@ package struct JobProblem: Sendable, Equatable {
             case .gpus: "make the shared job's options ask for as many GPUs as its gpus says"
             case .crowded: "raise the shared job's max, or unpin a model"
             case .swapping: "raise the shared job's max or gpus, or move a model elsewhere"
-            case .loading: "read its log with meshnode jobs log; if it is merely slow, set its start.expectedSeconds"
+            case .loading: "read its log with meshnode jobs log \(job); if it is merely slow, set its start.expectedSeconds"
             case .faulty: "report the GPU to the host's administrator; it is tried again later"
-            case .outdated: "wait for that job, or give it the running one's hosts with meshnode jobs cancel"
+            case .outdated: "wait for that job, or give it the running one's hosts with meshnode jobs cancel \(job)"
             }
         }
     }
@@ -35,7 +36,10 @@ package struct JobProblem: Sendable, Equatable {
     package let text: String
     /// The line of the job's log that tells why, which stays at this site.
     package var errorLine: String?
+    /// The id of the job that its advice is about.
+    var advisedJob: String?
 
+    package var advice: String { kind.advice(job: advisedJob ?? "JOB") }
     package var textForOperators: String { text + (errorLine.map { ", and its log says: \($0)" } ?? "") }
     /// Whether it is why the model has no server.
     package var isFailure: Bool { [.rejected, .failing, .unreachable].contains(kind) }
@@ -66,12 +70,13 @@ extension Planner {
         }
         guard failure.stage != .submission else { return JobProblem(kind: .rejected, job: nil, text: text) }
         let kind: JobProblem.Kind = failure.cause == JobReport.Ending.unreached.text ? .unreachable : .failing
-        return JobProblem(kind: kind, job: nil, text: text, errorLine: memory.jobs.last(where: \.hasFailed)?.errorLine)
+        let failed = memory.jobs.last(where: \.hasFailed)
+        return JobProblem(kind: kind, job: nil, text: text, errorLine: failed?.errorLine, advisedJob: failed?.reference)
     }
 
     private func problem(of job: Job, now: Double) -> JobProblem? {
         func problem(_ kind: JobProblem.Kind, _ text: String) -> JobProblem {
-            JobProblem(kind: kind, job: job.name, text: "job \(job.id ?? job.name) \(text)")
+            JobProblem(kind: kind, job: job.name, text: "job \(job.id ?? job.name) \(text)", advisedJob: job.reference)
         }
         if let cancelledAt = job.release?.firstCancelledAt, now - cancelledAt >= Thresholds.stuckSeconds {
             return problem(.stuck, "was cancelled \(Self.minutes(now - cancelledAt)) ago, and is still there")

@@ -203,7 +203,7 @@ private final class Rig {
         rig.request(at: 1)
         #expect(rig.poll(.offline, 2...400) == [.start, .failed])
         #expect((rig.request(at: 4000) == .starting(seconds: 100)) == (stop != nil))
-        #expect((rig.server.problem == nil) == (stop != nil) && rig.server.takeCleanup() == stop)
+        #expect((rig.server.problem(of: "m") == nil) == (stop != nil) && rig.server.takeCleanup() == stop)
     }
 
     @Test func eachStartThatTimesOutDoublesTheNextOnesTime() {

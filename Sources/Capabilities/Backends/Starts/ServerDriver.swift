@@ -81,7 +81,7 @@ struct ServerDriver: ServerLifecycle {
     private func note(_ event: Planner.Event, _ job: Job, of model: LocalModel, reason: String) {
         switch event {
         case .failed:
-            let advice = server.problem.map { "; \($0.what): \($0.advice)" } ?? ""
+            let advice = server.problem(of: model.id).map { "; \($0.what): \($0.advice)" } ?? ""
             log.info("\(model.id) could not be started: \(job.detail ?? reason)\(advice)")
         case .ended:
             model.gate.open()

@@ -114,9 +114,12 @@ final class SingleServer: Sendable {
     var counts: (starts: Int, releases: Int) { state.withLock { $0.counts } }
 
     /// What a person must do before the model can be started again.
-    var problem: (what: String, advice: String)? {
+    func problem(of model: String) -> (what: String, advice: String)? {
         guard update({ state, now in state.planner.mayStillWait(now: now) }) else { return nil }
-        return ("its job may still be waiting, so it is not started again for a day", "set start.stop, or run meshnode pin")
+        return (
+            "its job may still be waiting, so it is not started again for a day",
+            "set start.stop, or run meshnode pin \(model)"
+        )
     }
 
     // MARK: The server

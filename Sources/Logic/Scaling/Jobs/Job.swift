@@ -125,6 +125,9 @@ package struct Job: Codable, Sendable, Equatable {
         set { if let newValue { phase = .running(newValue) } }
     }
 
+    /// What an operator types for it. The id of a server in a shared job has a `#`, and its name needs no quotes.
+    var reference: String { sharedJob == nil ? id ?? name : name }
+
     package var wait: Wait? { if case .queued(let wait) = phase { wait } else { nil } }
     package var hasEnded: Bool { endedAt != nil }
     package var endedAt: Double? { if case .ended(let at) = phase { at } else { nil } }

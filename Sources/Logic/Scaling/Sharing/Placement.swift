@@ -68,11 +68,13 @@ package struct Placement: Sendable {
             let models = FederationPlan.list(round.awaitingCommands)
             let text =
                 "no running job has the command of \(models), and job \(successor.id ?? successor.name) is still queued"
-            problems.append(JobProblem(kind: .outdated, job: nil, text: text))
+            let running = round.allocations.first(where: \.job.isLive)?.job
+            problems.append(JobProblem(kind: .outdated, job: nil, text: text, advisedJob: running?.reference))
         }
         if let (loading, waiting) = round.lateLoads.first, let load = loading.load {
             let text = "the load of \(loading.model) has taken \(Int(load.seconds)) s, and \(waiting) waits for its GPUs"
-            problems.append(JobProblem(kind: .loading, job: nil, text: text))
+            let server = round.claims.first { $0.model == loading.model }?.servers.first(where: \.isPending)
+            problems.append(JobProblem(kind: .loading, job: nil, text: text, advisedJob: server?.reference))
         }
         if reloads.count >= Thresholds.swappingReloads {
             let text = "models were loaded again right after they had made room, \(reloads.count) times in the last hour"
