@@ -89,7 +89,7 @@ private func invocation(_ line: String) throws -> Invocation {
         arguments: [
             (
                 "",
-                "a command is missing; allowed: demo, up, simulate, share, hostname, add, remove, serve, reload, status, top, events, "
+                "a command is missing; allowed: demo, up, simulate, share, share stop, hostname, add, remove, serve, reload, status, "
             ),
             ("upp", "unknown command \"upp\"; did you mean up?"),
             ("stauts", "unknown command \"stauts\"; did you mean status?"),

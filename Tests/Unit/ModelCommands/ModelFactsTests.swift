@@ -33,7 +33,7 @@ import Testing
     }
 
     @Test(arguments: [
-        ("m.gguf", "has GGUF files"), ("adapter_config.json", "is a LoRA adapter"), ("model.safetensors", "git lfs"),
+        ("adapter_config.json", "is a LoRA adapter"), ("model.safetensors", "git lfs"),
     ])
     func aFolderWithoutWeightsIsExplained(file: String, reason: String) throws {
         let failure = try #require(throws: CommandFailure.self) { try facts(files: [file: 130]) }

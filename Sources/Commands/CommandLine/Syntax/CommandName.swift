@@ -1,6 +1,8 @@
 /// The commands of the program; the raw value is what is typed.
 package enum CommandName: String, CaseIterable, Sendable {
-    case demo, up, simulate, share, hostname, add, remove, serve, reload
+    case demo, up, simulate, share
+    case shareStop = "share stop"
+    case hostname, add, remove, serve, reload
     case status, top, events, history, models, route, why, receipts, usage
     case usageReport = "usage report"
     case usageSites = "usage sites"
@@ -19,7 +21,6 @@ package enum CommandName: String, CaseIterable, Sendable {
     case batchImport = "batch import"
     case provenance, verify, peers, check, doctor
     case login, token, logout, connect
-    case shareStop = "share stop"
     case connectStatus = "connect status"
     case connectStop = "connect stop"
     case setup
