@@ -12,7 +12,7 @@ import pytest
 
 from testkit.processes import command_line, wait_for
 from testkit.real.programs import INSTALLED, OFFLINE, START_SECONDS, VLLM_ENVIRONMENT
-from testkit.rigs.facility import await_finding, findings
+from testkit.rigs.facility import findings
 from testkit.rigs.harness import ROOT, run
 from testkit.rigs.job_sites import SECONDS, SERVER, Sites, model
 
@@ -208,6 +208,7 @@ def test_with_default_settings_a_job_that_cannot_reach_its_node_ends_and_says_so
 def test_the_finding_of_a_held_job_goes_with_the_command_that_it_names(slurm, tmp_path):
     with Sites(tmp_path, [model(options=["--hold"])], slurm.environment) as sites:
         sites.gpu.ask(headers={"Mesh-Deadline": "1"})
-        advice = await_finding(sites.gpu, "is held")["advice"]
+        sites.gpu.await_state("failed")
+        [advice] = [finding["advice"] for finding in findings(sites.gpu) if "is held" in finding["what"]]
         assert sites.gpu.command(*advice.partition("meshnode ")[2].split()).returncode == 0
         wait_for("the finding goes", lambda: "is held" not in str(findings(sites.gpu)) and not slurm.queue(), SECONDS)

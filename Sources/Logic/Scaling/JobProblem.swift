@@ -42,7 +42,7 @@ package struct JobProblem: Sendable, Equatable {
     package var advice: String { kind.advice(job: advisedJob ?? "JOB") }
     package var textForOperators: String { text + (errorLine.map { ", and its log says: \($0)" } ?? "") }
     /// Whether it is why the model has no server.
-    package var isFailure: Bool { [.rejected, .failing, .unreachable].contains(kind) }
+    package var isFailure: Bool { [.rejected, .failing, .unreachable, .held, .unrunnable].contains(kind) }
 }
 
 extension JobProblem {
