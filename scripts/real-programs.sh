@@ -38,8 +38,9 @@ install_pypi() {
 
 install_conda() { micromamba create -q -y -p "$place" --override-channels -c conda-forge "$@"; }
 
-newest_on_pypi() { run_pip index versions "$1" 2>/dev/null | sed -n '1s/.*(\(.*\))$/\1/p' | grep .; } # package
+newest_on_pypi() { run_pip index versions "$1" 2>/dev/null | sed -n '1s/.*(\(.*\))$/\1/p' | grep . || fail "PyPI has no version of $1"; } # package
 
 newest_on_conda() { # specification
-    micromamba search --override-channels -c conda-forge "$1" | awk '$1 == "Version" { print $2; exit }' | grep .
+    micromamba search --override-channels -c conda-forge --json "$1" |
+        sed -n 's/^ *"version": "\([^"]*\)".*/\1/p' | sort -V | tail -n 1 | grep . || fail "conda-forge has no version of $1"
 }
