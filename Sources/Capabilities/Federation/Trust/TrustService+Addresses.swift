@@ -65,7 +65,7 @@ extension TrustService {
         await learn(address, from: node.description)
     }
 
-    /// An address is only a hint: whoever answers there still has to prove its name.
+    /// The address is not trusted: the node there must still authenticate with its certificate.
     func learn(_ address: HostAndPort, from source: String) async {
         guard separation.withLock({ $0.learn(address, from: source) }) else { return }
         await mesh.addSeed(address)

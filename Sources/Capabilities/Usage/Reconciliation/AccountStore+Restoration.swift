@@ -195,7 +195,8 @@ extension AccountStore {
             let rows = [our, their].map { sum in
                 var row = placeholder(
                     "day \(Timestamp.text(milliseconds: at).prefix(10))", at: at, peer: peer, isServed: our.isServed)
-                (row.inputTokens, row.outputTokens) = (sum.inputTokens, sum.outputTokens)
+                row.inputTokens = sum.inputTokens
+                row.outputTokens = sum.outputTokens
                 return row
             }
             try Self.dispute(rows[0], rows[1], .tokens, database, now: now)

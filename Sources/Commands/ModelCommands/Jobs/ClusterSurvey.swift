@@ -93,7 +93,7 @@ struct ClusterSurvey {
 
 /// The memory of GPUs, as far as their name tells it.
 enum GPUMemory {
-    /// Of a type that is sold in several sizes, the smallest.
+    /// Gigabytes by GPU type. A type that is sold in several sizes has its smallest.
     private static let gigabytesByType: [Substring: Double] = [
         "t4": 16, "p100": 16, "v100": 16, "l4": 24, "a10": 24, "a10g": 24, "a30": 24, "a5000": 24, "a100": 40, "a40": 48,
         "a6000": 48, "l40": 48, "l40s": 48, "mi210": 64, "mi250": 64, "mi250x": 64, "h100": 80, "gh200": 96, "h200": 141,

@@ -6,7 +6,7 @@ import OperatingSystem
 struct GGUFModel {
     /// The options with which `llama-server` loads it.
     let arguments: [String]
-    /// Of all its parts; nil if unknown.
+    /// The total size of its files; nil if unknown.
     let bytes: Double?
 
     static let suffix = ".gguf"

@@ -12,7 +12,7 @@ extension Planner {
         var demanded = 0
         /// True once a server has answered since the last request that found none.
         var isDemandMet: Bool?
-        /// The start of a queued job for which such a request was told to come back.
+        /// The queued job's estimated start time, as reported to such a request.
         var announcedStartAt: Double?
         /// When the model was last used: by anyone, by this site's users, and by guests.
         var usedAt = 0.0

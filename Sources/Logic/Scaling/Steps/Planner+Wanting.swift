@@ -145,7 +145,7 @@ extension Planner {
         scaleToZeroIfIdle(now: now)
     }
 
-    /// A request that finds only a queued job is told the scheduler's estimate.
+    /// Records the scheduler's estimated start, which a waiting request gets in its response.
     private mutating func noteAnnouncedStart(now: Double) {
         guard now - usage.askedAt <= Thresholds.recentUseSeconds, memory.demanded > 0 else { return }
         let startsAt = memory.jobs.filter(\.isPlanned).compactMap { $0.wait?.startsAt }.min()

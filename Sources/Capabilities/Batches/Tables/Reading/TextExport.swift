@@ -18,7 +18,7 @@ struct TextExport {
         }
     }
 
-    /// What the text is, and what to export instead; nil if it is none of these exports.
+    /// Names the export's format and a supported one to use instead; nil if the format is not recognized.
     ///
     /// - Parameter isTable: whether it is known to have cells.
     func advice(isTable: Bool) -> String? {
