@@ -53,10 +53,10 @@ class Site:
         self.servers = [stack.enter_context(contextlib.closing(GatedServer())) for _ in range(servers)]
         self.server = self.servers[0]
         self.threads = stack.enter_context(concurrent.futures.ThreadPoolExecutor(320))
-        sites = PooledSites(folder, {"gpu": [server.url for server in self.servers]},
-                            health={"intervalSeconds": 0.2, "probe": False}, **settings)
-        stack.enter_context(sites)
-        self.node = sites.nodes[0]
+        self.sites = PooledSites(folder, {"gpu": [server.url for server in self.servers]},
+                                 health={"intervalSeconds": 0.2, "probe": False}, **settings)
+        stack.enter_context(self.sites)
+        self.node = self.sites.nodes[0]
         stack.callback(self.open)
         for server in self.servers:
             self.await_polls(server)
@@ -64,6 +64,10 @@ class Site:
     def await_polls(self, server):
         polls = server.polls
         wait_for("two polls", lambda: server.polls >= polls + 2, SECONDS)
+
+    def fill_memory(self):
+        self.server.is_memory_full = True
+        self.await_polls(self.server)
 
     def open(self):
         for server in self.servers:
@@ -110,8 +114,7 @@ def test_a_light_user_passes_the_prompts_that_the_server_cannot_begin(stack, tmp
 def test_a_server_whose_memory_is_full_gets_no_further_request(stack, tmp_path):
     site = Site(stack, tmp_path)
     futures = [site.send("first")]
-    site.server.is_memory_full = True
-    site.await_polls(site.server)
+    site.fill_memory()
     futures.append(site.send("second"))
     assert site.server.arrivals == ["first"]
     site.open()
@@ -164,8 +167,7 @@ def test_revoking_a_key_ends_its_queued_requests(stack, tmp_path):
 def test_status_and_top_say_why_requests_wait(stack, tmp_path):
     site = Site(stack, tmp_path)
     futures = [site.send("first")]
-    site.server.is_memory_full = True
-    site.await_polls(site.server)
+    site.fill_memory()
     futures += [site.submit(f"burst{number}") for number in range(20)]
     site.await_requests(21)
     wait_for("the finding", lambda: "20 requests wait for KV memory" in site.node.command("status").stdout, SECONDS)
@@ -205,17 +207,15 @@ def test_queued_requests_move_to_a_site_that_becomes_free(stack, tmp_path, enter
 
 
 def test_a_stream_that_waits_for_a_server_of_another_node_is_refused_with_its_status(stack, tmp_path):
-    server = stack.enter_context(contextlib.closing(GatedServer()))
-    threads = stack.enter_context(concurrent.futures.ThreadPoolExecutor(4))
-    sites = PooledSites(tmp_path, {"gpu": [server.url]}, health={"intervalSeconds": 0.2, "probe": False},
-                        limits={"queueSeconds": 8})
-    gpu = stack.enter_context(sites).nodes[0]
-    stack.callback(server.opened.set)
-    entry = sites.add("gpu", "n2", timeouts={"streamKeepAliveSeconds": 3})
+    # As by default, the load is published more often than keep-alives are sent, and the queue outlasts both.
+    site = Site(stack, tmp_path, gossip={"loadIntervalSeconds": 0.2}, limits={"queueSeconds": 8})
+    entry = site.sites.add("gpu", "n2", timeouts={"streamKeepAliveSeconds": 3})
     wait_for("the model is known", lambda: entry.read("/mesh/catalog")["models"], SECONDS)
-    for number in range(2):
-        threads.submit(gpu.ask, text(number, 50_000), stream=True)
-    wait_for("one waits", lambda: gauge(gpu, "waiting") == 1, SECONDS)
-    wait_for("that is known", lambda: any(model["waiting"] for site in entry.read("/mesh/load")["sites"]
-                                          for model in site["models"]), SECONDS)
+    site.send("first")
+    # A long prompt would not do: after a poll that overtakes it, the server seems to have read it.
+    site.fill_memory()
+    site.send("second")
+    wait_for("the queue is known", lambda: any(model["waiting"] for place in entry.read("/mesh/load")["sites"]
+                                               for model in place["models"]), SECONDS)
     assert entry.ask(stream=True).status_code == 503
+    assert site.server.arrivals == ["first"]
