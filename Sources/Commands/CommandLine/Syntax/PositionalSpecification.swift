@@ -1,0 +1,79 @@
+import ClientSetup
+
+/// A positional argument.
+package struct PositionalSpecification: Hashable, Sendable {
+    /// The name shown in help, such as `TOPOLOGY`.
+    var name: String
+    package var summary: String
+    /// The allowed values. Empty means any value.
+    var choices: [String] = []
+}
+
+/// The commands' positional arguments.
+extension CommandSpecification {
+    package static let topology = PositionalSpecification(
+        name: "TOPOLOGY", summary: "a topology file, such as topology/demo.json5")
+    package static let scenario = PositionalSpecification(
+        name: "SCENARIO", summary: "a scenario or a study, such as topology/scenarios/ghost.json5")
+    package static let model = PositionalSpecification(
+        name: "MODEL", summary: "a model's id or alias, as the models command lists it")
+    package static let receipt = PositionalSpecification(
+        name: "ID", summary: "a receipt's id, or its request's id (X-Request-Id)")
+    package static let requestID = PositionalSpecification(
+        name: "ID", summary: "the request's id, from the response header X-Request-Id")
+    package static let recordFile = PositionalSpecification(
+        name: "FILE", summary: "the output of provenance; - for standard input")
+    package static let file = PositionalSpecification(
+        name: "FILE", summary: "a node's configuration, a topology, a scenario or a study")
+
+    package static let batchInput = PositionalSpecification(
+        name: "FILE", summary: "a table, a text, or requests (JSONL); - for standard input")
+    package static let batch = PositionalSpecification(name: "ID", summary: "the batch's id, as batch submit printed it")
+    package static let job = PositionalSpecification(
+        name: "JOB", summary: "a job's id or name, as the jobs command lists it")
+    package static let keyName = PositionalSpecification(name: "NAME", summary: "a name that describes what the key is for")
+    package static let client = PositionalSpecification(
+        name: "CLIENT", summary: "the program or library", choices: Client.all.map(\.name))
+    package static let keyID = PositionalSpecification(name: "ID", summary: "the key's id or name, as keys list shows them")
+
+    package static let meshAddress = PositionalSpecification(name: "HOST:PORT", summary: "the other node's mesh port")
+    package static let hostName = PositionalSpecification(name: "NAME", summary: "a host name or an address of this machine")
+    package static let userName = PositionalSpecification(
+        name: "NAME", summary: "the person's name at this node, such as alice or jose.garcia")
+
+    package static let federationName = PositionalSpecification(
+        name: "NAME", summary: "the federation's name; permanent, as it appears in every certificate")
+    package static let invitedSite = PositionalSpecification(name: "SITE", summary: "the name that the site will have")
+    package static let invitation = PositionalSpecification(
+        name: "TOKEN", summary: "the invitation; - reads it from standard input, where ps does not show it")
+    package static let request = PositionalSpecification(
+        name: "FILE", summary: "the request written by join --csr-out; - for standard input")
+    package static let blockKind = PositionalSpecification(
+        name: "KIND", summary: "peer, user, key or model", choices: ["peer", "user", "key", "model"])
+    package static let blockSubject = PositionalSpecification(
+        name: "SUBJECT",
+        summary: "SITE or SITE/NODE, a user's name or subject, a key's id or name, a token's name, a model's id")
+    package static let blockOrKind = PositionalSpecification(
+        name: "ID", summary: "a block's id, as blocks lists it, or its kind")
+    package static let unblockSubject = PositionalSpecification(name: "SUBJECT", summary: "after KIND: the blocked subject")
+    package static let logLevel = PositionalSpecification(
+        name: "LEVEL", summary: "debug, info, warning or error; omit it to show the current level")
+    package static let backupTarget = PositionalSpecification(
+        name: "DIR", summary: "the directory to write; must not exist yet")
+    package static let exportedBatches = PositionalSpecification(
+        name: "DIR", summary: "the directory to export the batches to")
+    package static let importedBatches = PositionalSpecification(
+        name: "DIR", summary: "the output of batch export, or the lost node's directory SITE_NODE in its batches.directory")
+    package static let backupSource = PositionalSpecification(
+        name: "BACKUP", summary: "the output of backup, or a copy left by an upgrade, such as keys.db.version1-1766083678")
+    package static let member = PositionalSpecification(name: "MEMBER", summary: "SITE, or one of its nodes: SITE/NODE")
+    package static let ownedSite = PositionalSpecification(
+        name: "SITE", summary: "a site that has its own certificate authority")
+    package static let rolloverPhase = PositionalSpecification(
+        name: "PHASE", summary: "start, status, switch or finish, in this order",
+        choices: ["start", "status", "switch", "finish"])
+    static let shell = PositionalSpecification(
+        name: "SHELL", summary: "bash, zsh or fish", choices: Shell.allCases.map(\.rawValue))
+    static let manualCommand = PositionalSpecification(
+        name: "COMMAND", summary: "a command, such as status or \"usage report\" (default: the program)")
+}
