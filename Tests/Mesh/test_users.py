@@ -1,5 +1,7 @@
 """People whom an operator adds, and what commands say when they do nothing."""
 
+import contextlib
+import http.client
 import json
 import sqlite3
 import threading
@@ -125,6 +127,21 @@ def test_a_link_works_once_and_its_login_lasts(node):
     assert status(node, login) == 401
     for secret in (login, link.partition("#link=")[2]):
         assert not any(secret.encode() in path.read_bytes() for path in node.path.parent.rglob("*") if path.is_file())
+
+
+def test_a_link_gives_one_login_to_requests_that_arrive_together(node):
+    node.run("users", "add", "alice")
+    address = node.client.base_url
+    for _ in range(20):
+        body = json.dumps({"secret": node.run("users", "link", "alice").partition("#link=")[2]})
+        with contextlib.ExitStack() as stack:
+            connections = [http.client.HTTPConnection(address.host, address.port, timeout=SECONDS) for _ in range(8)]
+            for connection in connections:
+                stack.callback(connection.close)
+                connection.connect()
+            for connection in connections:
+                connection.request("POST", "/page/link", body, {"Content-Type": "application/json"})
+            assert sorted(connection.getresponse().status for connection in connections) == [201] + [403] * 7
 
 
 def test_only_so_many_browsers_stay_logged_in(node):

@@ -161,7 +161,7 @@ package actor UserStore {
     package func makeLink(for user: LocalUser, expiresAt: UInt64) async throws(APIError) -> String {
         let text = Random.token()
         let link = UserSecret(digest: .of(text), kind: .link, userID: user.id, expiresAt: expiresAt)
-        try await replace(secrets(.link, of: user), with: link)
+        try await publish(replace(secrets(.link, of: user), with: link))
         return text
     }
 
@@ -175,24 +175,29 @@ package actor UserStore {
         let token = KeyText.make(.login, site: site)
         let login = UserSecret(digest: .of(token), kind: .login, userID: user.id, expiresAt: nowSeconds + Self.loginSeconds)
         let oldest = secrets(.login, of: user).sorted { $0.expiresAt > $1.expiresAt }.dropFirst(Self.maxLoginsPerUser - 1)
-        try await replace([link] + oldest, with: login)
+        try await publish(replace([link] + oldest, with: login))
         return (user, token, login.expiresAt)
     }
 
     /// Ends the login of one browser.
     package func logOut(token: String) async throws(APIError) {
         guard let login = state.withLock({ $0.secrets[.of(token)] }) else { return }
-        try await replace([login], with: nil)
+        try await publish(replace([login], with: nil))
     }
 
     /// Ends the logins of all of a user's browsers.
-    package func logOut(_ user: LocalUser) async throws(APIError) { try await replace(secrets(.login, of: user), with: nil) }
+    package func logOut(_ user: LocalUser) async throws(APIError) {
+        try await publish(replace(secrets(.login, of: user), with: nil))
+    }
 
     private func secrets(_ kind: UserSecret.Kind, of user: LocalUser) -> [UserSecret] {
         state.withLock { $0.secrets.values.filter { $0.userID == user.id && $0.kind == kind } }
     }
 
-    private func replace(_ old: [UserSecret], with new: UserSecret?) async throws(APIError) {
+    /// This must not be `async`: another request could then run between the caller's check and this change, and use the same link.
+    ///
+    /// - Returns: the changes to publish.
+    private func replace(_ old: [UserSecret], with new: UserSecret?) throws(APIError) -> [ReplicatedRecord] {
         try write { (database) throws(StorageError) in
             for secret in old { try UserTables.deleteSecret(digest: secret.digest.hex, database) }
             if let new { try UserTables.insert(new, database) }
@@ -201,7 +206,7 @@ package actor UserStore {
             for secret in old { state.secrets[secret.digest] = nil }
             if let new { state.secrets[new.digest] = new }
         }
-        try await publish(old.map { UserSecret.removal(digest: $0.digest.hex) } + [new?.record].compactMap(\.self))
+        return old.map { UserSecret.removal(digest: $0.digest.hex) } + [new?.record].compactMap(\.self)
     }
 
     private func write<Value>(_ body: (borrowing Database) throws(StorageError) -> Value) throws(APIError) -> Value {
