@@ -10,8 +10,8 @@ import Testing
         let name = try #require(profile.name)
         let words =
             switch try #require(profile.checkedVersions.first) {
-            case .run(let version): "Run: \(version)"
-            case .read(let version): "Only read: \(version)"
+            case .run(let version): "\(version) | Yes"
+            case .read(let version): "\(version) | No"
             }
         #expect(rows.contains { $0.contains(name) && $0.contains(words) })
     }
