@@ -33,7 +33,8 @@ Classifier: Operating System :: POSIX :: Linux
 Requires-Python: >=3.9
 Description-Content-Type: text/plain
 
-The program meshnode. It needs the system's glibc 2.34, OpenSSL 3.0, libcurl 7.76 and SQLite 3.34, or later ones.
+The program meshnode. It needs the system's glibc 2.34, libstdc++ 11, OpenSSL 3.0, libcurl 7.76 and SQLite 3.34,
+or later ones.
 """
 WHEEL = f"Wheel-Version: 1.0\nGenerator: meshnode-scripts-package\nRoot-Is-Purelib: false\nTag: {TAG}\n"
 

@@ -8,8 +8,15 @@ import sys
 import pytest
 
 from conftest import PACKAGES, ROOT
+from testkit.manual import installed
 
 TOOLS = pathlib.Path(sys.executable).parent
+UNPACK_COMMANDS = {
+    ".deb": 'dpkg-deb --extract "$1" .',
+    ".rpm": 'rpm2archive - <"$1" | tar -xz',
+    ".gz": 'tar -xzf "$1"',
+    ".whl": 'python3 -m zipfile --extract "$1" .',
+}
 
 
 def packages() -> list[pathlib.Path]:
@@ -29,6 +36,13 @@ def test_a_bill_of_materials_is_valid(package: pathlib.Path):
     assert done.returncode == 0, done.stdout + done.stderr
     names = {part["name"] for part in json.loads(bill.read_text())["packages"]}
     assert {"meshnode", "swift-runtime", "openssl", "libcurl", "sqlite", "glibc"} <= names
+
+
+@pytest.mark.parametrize("package", packages(), ids=lambda path: path.name)
+def test_the_manual_has_no_broken_link(package: pathlib.Path, tmp_path: pathlib.Path):
+    subprocess.run(["sh", "-c", UNPACK_COMMANDS[package.suffix], "sh", package], cwd=tmp_path, check=True)
+    [manual] = tmp_path.glob("**/share/doc/meshnode")
+    assert installed.faults(manual.parents[2]) == []
 
 
 def test_kubernetes_knows_the_manifests():

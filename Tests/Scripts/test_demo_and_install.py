@@ -2,10 +2,12 @@
 
 import os
 import pathlib
-import shutil
+import subprocess
 
 import pytest
 from checkout import ROOT, Checkout
+
+from testkit.manual import installed
 
 # It makes virtual environments of itself, in which pip fails.
 PYTHON_WITHOUT_A_NETWORK = """#!/bin/sh
@@ -19,6 +21,14 @@ esac
 @pytest.fixture
 def demo(checkout: Checkout) -> Checkout:
     checkout.write_program("scripts/real-llm", "#!/bin/sh\n")
+    return checkout
+
+
+@pytest.fixture
+def project(checkout: Checkout) -> Checkout:
+    """With a small manual."""
+    for name in ("README.md", "CHANGELOG.md", "docs/README.md", "docs/old/a.md", "deploy/a.yaml", "topology/a.json5"):
+        checkout.write(name, "# Title\n")
     return checkout
 
 
@@ -67,36 +77,61 @@ def test_a_release_with_a_lost_hop_is_not_run(demo: Checkout):
 
 
 @pytest.mark.parametrize("prefix", ["{home}/my programs", "~/my programs", "../my programs"])
-def test_install_builds_the_release_and_installs_it_again(checkout: Checkout, tmp_path: pathlib.Path, prefix: str):
-    shutil.copytree(ROOT / "docs", checkout.root / "docs")
-    shutil.copy(ROOT / "CHANGELOG.md", checkout.root)
-    checkout.write_program(checkout.stand_ins / "strip", "#!/bin/sh\n")
+def test_install_builds_the_release_and_installs_it_again(project: Checkout, tmp_path: pathlib.Path, prefix: str):
+    project.write_program(project.stand_ins / "strip", "#!/bin/sh\n")
     for _ in range(2):
-        output = checkout.run("make", "install", f"PREFIX={prefix.format(home=tmp_path)}", HOME=str(tmp_path))
-    installed = tmp_path / "my programs"
-    assert os.access(installed / "bin/meshnode", os.X_OK)
-    assert (installed / "share/doc/meshnode/use/users.md").is_file()
-    assert f'export PATH="{installed}/bin:$PATH"' in output
-    assert all("--static-swift-stdlib" in build for build in checkout.builds())
+        output = project.run("make", "install", f"PREFIX={prefix.format(home=tmp_path)}", HOME=str(tmp_path))
+    place = tmp_path / "my programs"
+    assert os.access(place / "bin/meshnode", os.X_OK)
+    assert installed.faults(place) == []
+    assert f'export PATH="{place}/bin:$PATH"' in output
+    assert all("--static-swift-stdlib" in build for build in project.builds())
+
+
+def test_the_installed_manual_has_all_that_its_pages_link_to_or_name(tmp_path: pathlib.Path):
+    environment = os.environ | {"PREFIX": str(tmp_path), "DESTDIR": "", "PROGRAM": "/bin/true"}
+    subprocess.run([ROOT / "scripts/install"], env=environment, check=True)
+    assert installed.faults(tmp_path) == []
+
+
+def test_links_are_followed_within_the_project_and_broken_ones_are_noticed(project: Checkout, tmp_path: pathlib.Path):
+    project.write("docs/README.md", "[a](../Tests/README.md#title) [b](../README.md#none) [c](../../a.md) `deploy/b`")
+    project.write("Tests/README.md", "# Title\n[a](a.py) [back](../docs/README.md) [none](b.py)")
+    for name in ("Tests/a.py", "../a.md"):
+        project.write(name, "")
+    project.run("make", "install", "PROGRAM=/bin/true", f"PREFIX={tmp_path}/prefix")
+    assert [fault.split()[-1] for fault in installed.faults(tmp_path / "prefix")] == [
+        "b.py", "../README.md#none", "../../a.md", "deploy/b"]
+
+
+@pytest.mark.parametrize("has_list", [True, False])
+def test_a_new_version_leaves_no_stale_page(project: Checkout, tmp_path: pathlib.Path, has_list: bool):
+    def install(prefix: pathlib.Path) -> set[pathlib.Path]:
+        project.run("make", "install", "PROGRAM=/bin/true", f"PREFIX={prefix}")
+        return {path.relative_to(prefix) for path in prefix.rglob("*")}
+
+    install(tmp_path / "used")
+    if not has_list:
+        (tmp_path / "used/share/meshnode/installed-files").unlink()
+    (project.root / "docs/old").rename(project.root / "docs/new")
+    assert install(tmp_path / "used") == install(tmp_path / "new")
 
 
 @pytest.mark.parametrize("place", [["PREFIX={top}/my programs"], ["DESTDIR={top}", "PREFIX=/my programs"]])
-def test_uninstall_removes_exactly_what_was_installed(checkout: Checkout, tmp_path: pathlib.Path, place: list[str]):
-    for name in ("CHANGELOG.md", "docs/old.md", "docs/internals/a.md", "docs/images/a.png", "docs/reference/a.md"):
-        checkout.write(name, "")
+def test_uninstall_removes_exactly_what_was_installed(project: Checkout, tmp_path: pathlib.Path, place: list[str]):
     prefix = tmp_path / "top/my programs"
     for name in ("share/man/man1/meshnode-mine.1", "share/doc/meshnode/notes.md", "state/meshnode/node.key"):
-        checkout.write(prefix / name, "mine")
+        project.write(prefix / name, "mine")
     (prefix / "share/zsh").mkdir()
     before = set(prefix.rglob("*"))
     place = [setting.format(top=prefix.parent) for setting in place]
-    checkout.run("make", "install", "PROGRAM=/bin/true", *place)
-    (checkout.root / "docs/old.md").rename(checkout.root / "docs/new.md")
-    checkout.run("make", "install", "PROGRAM=/bin/true", *place)
-    assert (prefix / "share/doc/meshnode/new.md").exists()
-    checkout.run("make", "uninstall", *place)
+    project.run("make", "install", "PROGRAM=/bin/true", *place)
+    (project.root / "docs/old").rename(project.root / "docs/new")
+    project.run("make", "install", "PROGRAM=/bin/true", *place)
+    assert (prefix / "share/doc/meshnode/docs/new/a.md").exists()
+    project.run("make", "uninstall", *place)
     assert set(prefix.rglob("*")) == before
-    assert "give the PREFIX" in checkout.run("make", "uninstall", *place, status=2)
+    assert "give the PREFIX" in project.run("make", "uninstall", *place, status=2)
 
 
 def test_a_prefix_that_cannot_be_written_is_named_before_the_build(checkout: Checkout):

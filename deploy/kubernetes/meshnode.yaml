@@ -2,7 +2,7 @@
 #   kubectl create secret generic meshnode-invitation --from-file=a1=INVITATION --from-file=a2=SECOND_INVITATION
 #   openssl rand -hex 32 | kubectl create secret generic meshnode-site --from-file=secret=/dev/stdin
 #   kubectl apply -f meshnode.yaml
-# Change what is marked CHANGE. docs/serve/install.md explains it.
+# Change the lines marked CHANGE. See "Install and upgrade" in the manual: ../../docs/serve/install.md
 apiVersion: v1
 kind: ConfigMap
 metadata:

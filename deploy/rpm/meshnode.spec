@@ -8,7 +8,6 @@ Version: %{program_version}
 Release: 1
 Summary: Node of a federation of sites that run language models
 License: Apache-2.0
-URL: https://example.org/meshnode
 Requires: ca-certificates
 Requires(pre): /usr/sbin/useradd
 
@@ -16,7 +15,7 @@ Requires(pre): /usr/sbin/useradd
 Each site of a federation runs a node beside its inference servers. Nodes tell each other which models they offer and how loaded they are;
 any node takes any request in the form of OpenAI's API and sends it to the best site.
 
-After the installation the node is set up by one command; see serve/install.md in %{_datadir}/doc/meshnode.
+After the installation, one command sets the node up. See /usr/share/doc/meshnode/docs/serve/install.md.
 
 %install
 cp -R %{stage}/. %{buildroot}/
@@ -37,7 +36,7 @@ if [ "$1" -eq 0 ]; then systemctl --no-reload disable --now meshnode.service mes
 
 %postun
 systemctl daemon-reload >/dev/null 2>&1 || :
-# Upgraded: what is under way ends, then the new program starts; the port stays open meanwhile.
+# Upgraded: in-flight requests finish, then the new program starts. The port stays open meanwhile.
 if [ "$1" -ge 1 ]; then systemctl try-restart meshnode.service >/dev/null 2>&1 || :; fi
 
 %files
