@@ -1,4 +1,4 @@
-"""A node of ce80511 knows neither OpenID providers nor retired models (docs/serve/install.md, "Older nodes")."""
+"""A node of ce80511 knows neither OpenID providers nor retired models (docs/reference/versions.md, "Older nodes")."""
 
 import contextlib
 import pathlib
