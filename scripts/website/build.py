@@ -1,4 +1,4 @@
-"""Builds the manual's website from the Markdown in docs. scripts/docs runs this.
+"""Builds the manual's website from the Markdown in docs, with the README as its front page. scripts/docs runs this.
 
     build.py PROJECT OUTPUT    writes OUTPUT/site
 
@@ -16,11 +16,15 @@ import sys
 from pathlib import Path
 
 HERE = Path(__file__).parent
+ICON = HERE / "../../Sources/Core/Console/Page/icon.svg"
 #: A code block, which stays as it is, or the path of a relative link.
 BLOCK_OR_LINK = re.compile(r"^ *```.*?^ *```$|(?<=\]\()(?P<path>[^():#\s]+)(?=[)#])", re.MULTILINE | re.DOTALL)
 INDEX_ENTRY = re.compile(r"^- \[(.+?)\]\((.+?)\)", re.MULTILINE)
 #: Other files get the suffix .txt, so that browsers show them.
 SHOWN_SUFFIXES = (".md", ".png", ".svg")
+FRONT_PAGE = "README.md"
+#: The website's name for docs/README.md.
+CONTENTS_PAGE = "contents.md"
 
 
 class Pages:
@@ -49,6 +53,10 @@ class Pages:
         return copy
 
     def name_of(self, source: Path) -> str:
+        if source == self.project / "README.md":
+            return FRONT_PAGE
+        if source == self.docs / "README.md":
+            return CONTENTS_PAGE
         if source.is_relative_to(self.docs):
             return str(source.relative_to(self.docs))
         suffix = "" if source.suffix in SHOWN_SUFFIXES else ".txt"
@@ -70,7 +78,7 @@ def unescape_bars_in_code(row: str) -> str:
 
 def navigation(index: str) -> list[dict[str, object]]:
     """The sidebar: a section for each heading of the index, with the pages that are listed under it."""
-    sections: list[dict[str, object]] = [{"Manual": "README.md"}]
+    sections: list[dict[str, object]] = [{"Overview": FRONT_PAGE}, {"Contents": CONTENTS_PAGE}]
     for section in index.split("\n## ")[1:]:
         heading, _, text = section.partition("\n")
         sections.append({heading: [{title: path} for title, path in INDEX_ENTRY.findall(text)]})
@@ -85,10 +93,12 @@ def unlisted_pages(docs: Path, index: str) -> list[str]:
 def build(project: Path, output: Path) -> int:
     pages = Pages(project, output / "pages")
     shutil.rmtree(pages.folder, ignore_errors=True)
+    pages.add(project / "README.md")
     index = pages.add(pages.docs / "README.md").read_text("utf-8")
     if unlisted := unlisted_pages(pages.docs, index):
         sys.exit(f"add these pages to docs/README.md: {', '.join(unlisted)}")
-    shutil.copy(HERE / "style.css", pages.folder)
+    for asset in (HERE / "style.css", HERE / "script.js", ICON):
+        shutil.copy(asset, pages.folder)
     settings = output / "zensical.yml"
     settings.write_text(f"{(HERE / 'zensical.yml').read_text()}nav: {json.dumps(navigation(index))}\n")
     return subprocess.call([sys.executable, "-m", "zensical", "build", "--clean", "--strict", "-f", settings])
