@@ -21,7 +21,7 @@ package enum UpCommand {
         for node in supervisor.files.nodes { text += "  \(node.id)  API \(node.api)  console \(node.api)/mesh/console\n" }
         text += "certificates: \(supervisor.files.authorityFile)\n"
         if invocation.text(.readyFile) == nil {
-            text += "tokens: user \(supervisor.files.tokens.user)  viewer \(supervisor.files.tokens.viewer)"
+            text += "static tokens: user \(supervisor.files.tokens.user)  viewer \(supervisor.files.tokens.viewer)"
             text += "  operator \(supervisor.files.tokens.operate)\n"
         }
         Output.write(text + "Ctrl-C stops everything\n")
@@ -37,10 +37,6 @@ package enum DemoCommand {
         if let real {
             printLine("starting a real model (llama.cpp, SmolLM2 135M) at two sites")
             companions = try real.start()
-        } else {
-            printLine(
-                "the real model's two Python packages are not installed (scripts/real-llm prepare): all models are simulated"
-            )
         }
         let supervisor: Supervisor
         do throws(CommandFailure) {
@@ -64,6 +60,7 @@ package enum DemoCommand {
             let options = SimulatedServerOptions(
                 timeToFirstTokenSeconds: 0.1, tokensPerSecond: tokensPerSecond, slots: slots)
             var model = Topology.Model(id: id, backend: .simulated(options))
+            // The users' page recognizes the first words, and warns beside a table's answers.
             model.description.summary = "This model is simulated: its answers are random."
             return model
         }
@@ -86,7 +83,7 @@ package enum DemoCommand {
                 EmulatedEndpoint(server: server, backend: .with(slots: 4)))
             return model
         }
-        let chat = "chat-small"
+        let chat = smallName
         return Topology(
             federation: "demo",
             sites: [
@@ -101,6 +98,8 @@ package enum DemoCommand {
                     models: [simulated(chat, tokensPerSecond: 20, slots: 2), behindGlobus(shared(1))]),
             ])
     }
+
+    private static let smallName = "chat-small"
 
     private static var hasPython: Bool { isOnPath("python3") }
 
@@ -119,15 +118,16 @@ package enum DemoCommand {
         let pidOfSite = files.nodes.dropFirst().compactMap { node in
             pids[node.id].map { "/^X-Mesh-Site: \(node.id.site)/ {print \($0)}" }
         }
-        var text = "\nOpen \(a.api)/ in a browser, and enter the token \(files.tokens.user)\n"
-        text += "\nThree sites are up: argonne (A), oakridge (B), nersc (C). \(model) is at B and C only"
-        text += real == nil ? ", simulated.\n" : ", a real model.\n"
+        var text = "\nOpen \(a.api)/ in a browser, and enter the access token \(files.tokens.user)\n"
+        text += "\nThree sites are up: argonne (A), oakridge (B), nersc (C). \(model) is at B and C only.\n"
         if hasPython {
             text +=
-                "C reaches it through Globus Compute, emulated here: each request is a task that a Python process runs.\n"
+                "C reaches it through Globus Compute, emulated here: each request is a Globus task that a Python process runs.\n"
         }
+        let simulated = real == nil ? "All models are simulated" : "\(model) is a real model, and \(smallName) is simulated"
+        text += "\(simulated). A simulated answer is random words, and begins with [simulated].\n"
         text +=
-            "Console: \(a.api)/mesh/console with the token \(files.tokens.viewer)\n\nPaste these, one after the other, into another terminal:\n\n"
+            "Console: \(a.api)/mesh/console with the access token \(files.tokens.viewer)\n\nPaste these, one after the other, into another terminal:\n\n"
         text += "# 1. Ask A for what only B and C have; X-Mesh-Site says who answered:\n"
         text += "\(curlCommand) | tee \(firstAnswer) | \(filter)\n\n"
         text += "# 2. See how A decides:\n"

@@ -18,6 +18,7 @@ struct CompletionTests {
         let choice = try #require(completion.choices.first)
         #expect(choice.message?.role == "assistant")
         #expect(choice.message?.content?.split(separator: " ").count == 7)
+        #expect(choice.message?.content?.hasPrefix("[simulated] ") == true)
         #expect(choice.finish_reason == "length")
         let prompt = (#"[{"role":"user","content":"Hello there"}]"#.utf8.count) / 4
         #expect(completion.usage == .init(prompt_tokens: prompt, completion_tokens: 7, total_tokens: prompt + 7))

@@ -13,6 +13,7 @@ const CUT_OFF = "The connection to this node broke before the answer was complet
 const CONTINUE = "Continue exactly where you stopped, without repeating anything.";
 const BYTES_PER_TOKEN = 4;
 const MIN_ANSWER_TOKENS = 16;
+const SIMULATED_FINGERPRINT = "simulated by meshnode";
 const ADVICE = { context_length_exceeded: "Start a new chat, or send a shorter message." };
 
 export const supportsChat = model => !model.capabilities.length || model.capabilities.includes("chat");
@@ -62,6 +63,7 @@ async function streamReply(turn, seconds) {
             turn.reasoning += reasoning;
             turn.content += delta?.content ?? "";
             turn.isCut ||= finish === "length";
+            turn.isSimulated ||= chunk.system_fingerprint === SIMULATED_FINGERPRINT;
             turn.tokens = chunk.usage?.completion_tokens ?? turn.tokens;
             notifyWatchers();
         }
@@ -83,6 +85,7 @@ function status(turn, describeRoute) {
     const text = turn.isStopped ? "Stopped." : !turn.response && !turn.route ? "Waiting for the model …"
         : [turn.route ?? describeRoute(turn.response), turn.totalSeconds !== undefined && statistics(turn)];
     return [h("p", { class: "ran", role: "status" }, text),
+        turn.isSimulated && h("p", { class: "notice" }, "This answer is simulated. Its words are random, and no model wrote them."),
         turn.isCut && h("p", { class: "notice" }, "The answer was cut at a limit of tokens: the model's, or your quota's.")];
 }
 

@@ -150,10 +150,10 @@ extension Generation {
         recordEnd(finishReason)
     }
 
-    /// A JSON object with a word or one of the choices for each member. It depends only on the prompt.
+    /// A JSON object with a labelled word or one of the choices for each member. It depends only on the prompt.
     private var row: String {
         let pairs = request.rowMembers.enumerated().map { index, member in
-            let word = WireValue.string(text.token(index, choice: 0, after: request.position))
+            let word = WireValue.string(SyntheticText.label + text.token(index + 1, choice: 0))
             let drawn = Int(request.promptHash % UInt64(max(member.choices.count, 1)))
             return WirePair(member.name, member.choices.dropFirst(drawn).first ?? word)
         }

@@ -2,8 +2,8 @@ import Transport
 
 /// A simulated OpenAI-compatible inference server for demonstrations and tests: real HTTP and timing, synthetic text.
 ///
-/// Every response has the `system_fingerprint` "simulated by meshnode", and the model is owned by "meshnode-simulation". Routes, errors and
-/// metrics follow vLLM.
+/// Every text begins with "[simulated]", every response has the `system_fingerprint` "simulated by meshnode", and the model is owned by
+/// "meshnode-simulation". Routes, errors and metrics follow vLLM.
 public enum SimulatedServer {
     /// Runs a server on the calling thread forever.
     ///

@@ -2,13 +2,16 @@ import Base
 
 /// Pseudo-random words derived from the prompt: the same prompt gives the same text on every server and machine.
 struct SyntheticText {
+    /// The first token of every text. It tells someone who sees only the text that no model wrote it.
+    static let label = "[simulated]"
+
     let promptHash: UInt64
 
     /// One token of one choice, with the space before it.
     func token(_ index: Int, choice: Int) -> String {
+        guard index > 0 else { return Self.label }
         let drawn = Hash.mix(promptHash &+ UInt64(choice) &* 0xd1b5_4a32_d192_ed03 &+ UInt64(index) &* 0x9e37_79b9_7f4a_7c15)
-        let word = Self.words[Int(drawn % UInt64(Self.words.count))]
-        return index == 0 ? word : " " + word
+        return " " + Self.words[Int(drawn % UInt64(Self.words.count))]
     }
 
     /// A position in the generated text.

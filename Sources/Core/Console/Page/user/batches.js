@@ -9,7 +9,7 @@ import { errorMessage, field, link, section, table } from "../parts.js";
 import { download, snippet } from "../snippet.js";
 import { notifyWatchers } from "../watch.js";
 import { answerCounts, methodsText } from "./answers.js";
-import { readModels, sortByState } from "./catalog.js";
+import { readModels, simulationNotice, sortByState } from "./catalog.js";
 import { labelForm, readProjects } from "./labels.js";
 import { readRowPage, rowsLink, rowsSection } from "./result-rows.js";
 import { fillForm, tableForm } from "./table-form.js";
@@ -144,12 +144,12 @@ function requestSummary({ id, status }) {
 }
 
 async function loadBatch(id, query) {
-    const batch = await read(`/v1/batches/${encodeURIComponent(id)}`);
+    const [batch, models] = await Promise.all([read(`/v1/batches/${encodeURIComponent(id)}`), readModels()]);
     try {
-        return { batches: [batch], shown: await readRowPage(batch.id, query), asked: requestSummary(batch) };
+        return { batches: [batch], models, shown: await readRowPage(batch.id, query), asked: requestSummary(batch) };
     } catch (problem) {
         // A batch has no results in its first moment.
-        return { batches: [batch], problem: batch.status !== "validating" && problem };
+        return { batches: [batch], models, problem: batch.status !== "validating" && problem };
     }
 }
 
@@ -183,11 +183,12 @@ function outcome(batch, shown, { summary, problem }) {
         h("div", {}, summary ? methodsText(summary, fileName(batch, "methods.txt")) : waiting));
 }
 
-const batchView = ({ batches: [batch], shown, asked, problem }) => [
+const batchView = ({ batches: [batch], models, shown, asked, problem }) => [
     h("div", { class: "progress" }, h("span", {}, batchState(batch)), !(hasEnded(batch) && shown) && batchProgress(batch),
         batch.mesh.etaSeconds > 0 && `${duration(batch.mesh.etaSeconds)} left`),
     actions(batch, asked?.summary && h("button", { type: "button", onclick: () => askAgain(batch, asked.summary) }, "Ask a new question")),
     notices([batch]),
+    simulationNotice(models, batch.model),
     problem ? errorMessage(problem) : shown && outcome(batch, shown, asked),
 ];
 

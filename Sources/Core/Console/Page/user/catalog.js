@@ -19,12 +19,13 @@ const MAX_ROWS = 100;
 /** Long enough to reach the site that starts the model. The start goes on after it. */
 const START_DEADLINE_SECONDS = 5;
 const STATE_ORDER = ["running", "starting", "queued", "stopped"];
-const ABILITIES = { structuredOutput: "structured output", logprobs: "log probabilities", imageGeneration: "image generation" };
+const CAPABILITY_NAMES = { structuredOutput: "structured output", logprobs: "log probabilities", imageGeneration: "image generation" };
+const SIMULATED_DESCRIPTION = "This model is simulated";
 const MAX_MODELS_NAMED = 5;
 /** As many as the node remembers for a user. */
 const MAX_FAILURES_LISTED = 20;
 const SILENCE = "UklGRigAAABXQVZFZm10IBAAAAABAAEAgD4AAAB9AAACABAAZGF0YQQAAAAAAAAA";
-/** `[ability, path, fields]` */
+/** `[capability, path, fields]` */
 const SMALLEST_REQUESTS = [
     ["chat", "/v1/chat/completions", { messages: [{ role: "user", content: "." }], max_tokens: 1 }],
     ["embeddings", "/v1/embeddings", { input: "." }],
@@ -40,8 +41,8 @@ const SMALLEST_REQUESTS = [
 
 export const readModels = async () => (await read("/v1/models?all=true")).data;
 export const modelLink = id => `#/model/${encodeURIComponent(id)}`;
-export const abilityName = name => ABILITIES[name] ?? name;
-export const abilities = model => model.capabilities.map(abilityName).join(", ");
+export const capabilityName = name => CAPABILITY_NAMES[name] ?? name;
+export const capabilities = model => model.capabilities.map(capabilityName).join(", ");
 export const isRecommended = model => model.id === session.site?.recommendedModel;
 export const recommendation = model => isRecommended(model) && h("span", { class: "recommended" }, "Recommended");
 export const retirement = model => model.retires && `Retires on ${model.retires}${model.successor ? `, then use ${model.successor}` : ""}`;
@@ -68,6 +69,15 @@ export function maintenanceNotices(models) {
         return h("p", { class: "notice" }, `Maintenance at ${site} ${period(entries[0].maintenance)}. It affects ${names} there.`);
     }));
 }
+
+/**
+ * A warning to put beside a table's answers. The models of `meshnode demo` say in their description that they are simulated.
+ * @param {Model[]} models
+ * @param {string} id the model that answered
+ */
+export const simulationNotice = (models, id) => h("div", {},
+    models.find(model => model.id === id)?.description?.startsWith(SIMULATED_DESCRIPTION)
+    && h("p", { class: "notice" }, `These answers are simulated. ${id} is not a real model, and it answers at random.`));
 
 function startText({ state: name, start }) {
     if (name === "running" || start === undefined) return null;
@@ -99,13 +109,14 @@ export const startRequests = () => recall("starts") ?? [];
 /** A request is what starts a model, so this sends the smallest one. */
 async function start(model) {
     const task = model.endpoints && ["tasks", "/v1/tasks", { endpoint: model.endpoints[0] }];
-    const [ability, path, fields] = SMALLEST_REQUESTS.find(([name]) => model.capabilities.includes(name)) ?? task ?? SMALLEST_REQUESTS[0];
+    const [capability, path, fields] = SMALLEST_REQUESTS.find(([name]) => model.capabilities.includes(name))
+        ?? task ?? SMALLEST_REQUESTS[0];
     starts.set(model.id, { isPending: true });
     notifyWatchers();
     reload();
     const error = await call(path, {
         method: "POST", headers: { "Mesh-Deadline": START_DEADLINE_SECONDS },
-        body: ability === "transcription" ? recordingForm(model) : { model: model.id, ...fields },
+        body: capability === "transcription" ? recordingForm(model) : { model: model.id, ...fields },
     }).then(() => null, problem => problem);
     if (error?.details?.starting) remember("starts", [error.details.requestId, ...startRequests()].slice(0, MAX_FAILURES_LISTED));
     starts.set(model.id, { problem: error?.details?.starting || error?.status === 401 ? null : error });

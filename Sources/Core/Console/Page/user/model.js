@@ -8,7 +8,8 @@ import { nodeURL, read, withQuery } from "../node.js";
 import { definitionList, filterForm, link, section, selectField, table } from "../parts.js";
 import { snippet } from "../snippet.js";
 import {
-    abilities, abilityName, maintenanceNotices, modelLink, modelState, readModels, recommendation, refreshSeconds, retirement, startButton,
+    capabilities, capabilityName, maintenanceNotices, modelLink, modelState, readModels, recommendation, refreshSeconds, retirement,
+    startButton,
 } from "./catalog.js";
 import { chatLink } from "./chats.js";
 import { canCreateKeys, keyForm, newKey, newKeyNotice } from "./keys.js";
@@ -31,8 +32,8 @@ function instructions(model, setup, query) {
         h("div", { "data-key": "choice" }, filterForm(modelLink(model.id),
             selectField("Program", "client", setup.clients.map(entry => [entry.name, entry.title]), client.name),
             selectField("System", "shell", SHELLS, shellOf(query)),
-            setup.abilities.length > 1
-                && selectField("Example of", "ability", setup.abilities.map(name => [name, abilityName(name)]), query.get("ability")))),
+            setup.abilities.length > 1 && selectField("Example of", "ability",
+                setup.abilities.map(name => [name, capabilityName(name)]), query.get("ability")))),
         client.warnings.map(warning => h("p", { class: "notice" }, `Note: ${warning}.`)),
         h("ol", { class: "steps", "data-key": `${client.name} ${setup.shell}` },
             client.steps.map(step => h("li", {}, h("p", {}, step.text), snippet(withKey(step.code), step.text)))));
@@ -54,7 +55,7 @@ function details({ model, setup, projects }, query) {
     return [
         h("p", { class: "lead", dir: "auto" }, model.description, recommendation(model)),
         definitionList([
-            ["State", modelState(model)], ["Abilities", abilities(model) || null],
+            ["State", modelState(model)], ["Capabilities", capabilities(model) || null],
             ["Context", model.context_tokens && `${count(model.context_tokens)} tokens`],
         ]),
         h("div", {}, startButton(model), model.retires && h("p", { class: "notice" }, `${retirement(model)}.`),

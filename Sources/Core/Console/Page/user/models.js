@@ -5,8 +5,8 @@ import { DASH, count, plural } from "../format.js";
 import { field, link, table } from "../parts.js";
 import { notifyWatchers } from "../watch.js";
 import {
-    abilities, firstRows, maintenanceNotices, modelLink, modelState, readModels, recommendation, refreshSeconds, retirement, sortByState,
-    startButton,
+    capabilities, firstRows, maintenanceNotices, modelLink, modelState, readModels, recommendation, refreshSeconds, retirement,
+    sortByState, startButton,
 } from "./catalog.js";
 import { passesCloud, siteNames } from "./labels.js";
 import { onOtherUser } from "./work.js";
@@ -24,7 +24,7 @@ function sites(model) {
         && h("span", { class: "detail" }, `You can label your data ${classes.join(" or ")}, to keep it to the sites that take it`)];
 }
 
-const searchText = model => `${model.id} ${abilities(model)} ${model.description ?? ""}`.toLowerCase();
+const searchText = model => `${model.id} ${capabilities(model)} ${model.description ?? ""}`.toLowerCase();
 
 const name = model => [link(modelLink(model.id), model.id), recommendation(model),
     [model.description, retirement(model)].filter(Boolean).map(text => h("span", { class: "detail", dir: "auto" }, text))];
@@ -37,7 +37,7 @@ function list(models) {
         h("p", { class: "lead" }, "Choose a model to use it from your own programs. Or stay here, to ", link("#/chat", "chat"),
             " or to ", link("#/tables", "get an answer for each row of a spreadsheet"), "."),
         maintenanceNotices(models),
-        h("div", { class: "filter", role: "search" }, field("Find by name or ability", "find", {
+        h("div", { class: "filter", role: "search" }, field("Find by name or capability", "find", {
             type: "search", value: search,
             oninput: event => {
                 search = event.target.value;
@@ -47,7 +47,7 @@ function list(models) {
         table("Your models, the running ones first", [
             { title: "Model", cell: name },
             { title: "State", cell: modelState },
-            { title: "Abilities", isWide: true, cell: model => abilities(model) || DASH },
+            { title: "Capabilities", isWide: true, cell: model => capabilities(model) || DASH },
             { title: "Context", isNumber: true, cell: model => count(model.context_tokens) },
             { title: "Your data goes to", isWide: true, cell: sites },
             { title: "", cell: startButton },

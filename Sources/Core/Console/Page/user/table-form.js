@@ -6,7 +6,7 @@ import { h } from "../dom.js";
 import { compact, count, plural } from "../format.js";
 import { bar, errorMessage, field, selectField } from "../parts.js";
 import { answerTable } from "./answers.js";
-import { sortByState } from "./catalog.js";
+import { simulationNotice, sortByState } from "./catalog.js";
 import { columnButtons, filterFields, mainColumn, namesIn } from "./columns.js";
 import { destination } from "./labels.js";
 import { howItWasRead } from "./reading.js";
@@ -263,5 +263,6 @@ export function tableForm(table, offer, onCreated) {
                 activity && activity !== "Trying"
                     && h("p", { class: "busy", role: "status" }, share !== null && bar(share), `${activity} …`),
                 problem && errorMessage(problem))),
-        h("div", { class: "trial" }, isReady && trial && [h("h3", {}, "Trial"), trialResults(trial, Boolean(activity))]));
+        h("div", { class: "trial" }, isReady && trial
+            && [h("h3", {}, "Trial"), simulationNotice(offer.models, trial.task.model), trialResults(trial, Boolean(activity))]));
 }
