@@ -190,11 +190,11 @@ def test_promtool_finds_nothing(observed: Mesh):
 
 
 def test_each_alert_has_a_runbook():
-    headings = {line.removeprefix("### ").lower() for line in (ROOT / "docs/monitoring.md").read_text().splitlines()
-                if line.startswith("### ")}
+    first, *lines = (ROOT / "docs/monitoring.md").read_text().splitlines()
+    title = first.removeprefix("# ")
     for alert in ALERTS:
-        page, _, anchor = alert["annotations"]["runbook"].partition("#")
-        assert page == "docs/monitoring.md" and anchor == alert["alert"].lower() and anchor in headings, alert["alert"]
+        assert alert["annotations"]["runbook"] == f"See {alert['alert']} on the page \"{title}\" of MeshNode's manual"
+        assert f"### {alert['alert']}" in lines
         assert alert["annotations"]["summary"] and alert["labels"]["severity"] in ("critical", "warning", "info")
 
 

@@ -1,4 +1,4 @@
-# Prometheus alerts for MeshNode. Each alert's runbook says what it means and what to do.
+# Prometheus alerts for MeshNode. Each alert's runbook is a section of the manual, which says what it means and what to do.
 # A finding of /mesh/health becomes one alert if at least half of the scraped nodes have it: a node that is cut off has lost all others.
 groups:
   - name: meshnode
@@ -9,7 +9,7 @@ groups:
         labels: { severity: critical }
         annotations:
           summary: "The mesh has lost {{ $labels.site }}/{{ $labels.node }}"
-          runbook: docs/monitoring.md#meshnodepeersaway
+          runbook: See MeshNodePeersAway on the page "Monitoring" of MeshNode's manual
 
       - alert: MeshNodeDown
         expr: |
@@ -19,7 +19,7 @@ groups:
         labels: { severity: critical }
         annotations:
           summary: "{{ $labels.instance }} is not responding"
-          runbook: docs/monitoring.md#meshnodedown
+          runbook: See MeshNodeDown on the page "Monitoring" of MeshNode's manual
 
       - alert: MeshNodeNotReady
         expr: meshnode_ready == 0
@@ -27,14 +27,14 @@ groups:
         labels: { severity: critical }
         annotations:
           summary: "{{ $labels.instance }} is running but not ready for requests"
-          runbook: docs/monitoring.md#meshnodenotready
+          runbook: See MeshNodeNotReady on the page "Monitoring" of MeshNode's manual
 
       - alert: MeshNodeRevoked
         expr: meshnode_revoked == 1
         labels: { severity: critical }
         annotations:
           summary: "The federation has revoked {{ $labels.instance }}"
-          runbook: docs/monitoring.md#meshnoderevoked
+          runbook: See MeshNodeRevoked on the page "Monitoring" of MeshNode's manual
 
       - alert: MeshNodeCertificateNotRenewed
         expr: meshnode_certificate_renewal_failures >= 3
@@ -42,14 +42,14 @@ groups:
         labels: { severity: warning }
         annotations:
           summary: "{{ $labels.instance }} cannot renew its certificate: {{ $value }} attempts have failed"
-          runbook: docs/monitoring.md#meshnodecertificatenotrenewed
+          runbook: See MeshNodeCertificateNotRenewed on the page "Monitoring" of MeshNode's manual
 
       - alert: MeshNodeCertificateExpires
         expr: meshnode_certificate_expires_timestamp_seconds - time() < 6 * 3600
         labels: { severity: critical }
         annotations:
           summary: "The certificate of {{ $labels.instance }} expires in {{ $value | humanizeDuration }}"
-          runbook: docs/monitoring.md#meshnodecertificateexpires
+          runbook: See MeshNodeCertificateExpires on the page "Monitoring" of MeshNode's manual
 
       - alert: MeshNodeModelAway
         expr: count by (model) (meshnode_finding{alert="modelLost"}) >= scalar(count(meshnode_findings)) / 2
@@ -57,7 +57,7 @@ groups:
         labels: { severity: warning }
         annotations:
           summary: "{{ $labels.model }} is available at no site"
-          runbook: docs/monitoring.md#meshnodemodelaway
+          runbook: See MeshNodeModelAway on the page "Monitoring" of MeshNode's manual
 
       - alert: MeshNodeRequestsFail
         expr: count by (model) (meshnode_finding{alert="requestsFail"}) >= scalar(count(meshnode_findings)) / 2
@@ -65,7 +65,7 @@ groups:
         labels: { severity: critical }
         annotations:
           summary: "More than one in twenty requests for {{ $labels.model }} fail"
-          runbook: docs/monitoring.md#meshnoderequestsfail
+          runbook: See MeshNodeRequestsFail on the page "Monitoring" of MeshNode's manual
 
       - alert: MeshNodeUsersWait
         expr: count by (model) (meshnode_finding{alert="usersWait"}) >= scalar(count(meshnode_findings)) / 2
@@ -73,7 +73,7 @@ groups:
         labels: { severity: critical }
         annotations:
           summary: "Users of {{ $labels.model }} wait much longer than they were told"
-          runbook: docs/monitoring.md#meshnodeuserswait
+          runbook: See MeshNodeUsersWait on the page "Monitoring" of MeshNode's manual
 
       - alert: MeshNodeSiteFails
         expr: count by (site) (meshnode_finding{alert="siteFails"}) >= scalar(count(meshnode_findings)) / 2
@@ -81,7 +81,7 @@ groups:
         labels: { severity: critical }
         annotations:
           summary: "{{ $labels.site }} fails much more often than other sites"
-          runbook: docs/monitoring.md#meshnodesitefails
+          runbook: See MeshNodeSiteFails on the page "Monitoring" of MeshNode's manual
 
       - alert: MeshNodeStreamsBreak
         expr: |
@@ -90,7 +90,7 @@ groups:
         labels: { severity: warning }
         annotations:
           summary: "{{ $value | humanize }} responses from {{ $labels.site }} were interrupted in 15 minutes"
-          runbook: docs/monitoring.md#meshnodestreamsbreak
+          runbook: See MeshNodeStreamsBreak on the page "Monitoring" of MeshNode's manual
 
       - alert: MeshNodeQueueLong
         expr: |
@@ -99,7 +99,7 @@ groups:
         labels: { severity: warning }
         annotations:
           summary: "One in ten requests for {{ $labels.model }} waits over {{ $value | humanizeDuration }} at {{ $labels.instance }}"
-          runbook: docs/monitoring.md#meshnodequeuelong
+          runbook: See MeshNodeQueueLong on the page "Monitoring" of MeshNode's manual
 
       - alert: MeshNodeFirstTokenSlow
         expr: |
@@ -108,14 +108,14 @@ groups:
         labels: { severity: warning }
         annotations:
           summary: "{{ $labels.model }} at {{ $labels.site }} takes {{ $value | humanizeDuration }} to its first token"
-          runbook: docs/monitoring.md#meshnodefirsttokenslow
+          runbook: See MeshNodeFirstTokenSlow on the page "Monitoring" of MeshNode's manual
 
       - alert: MeshNodePeerGreylisted
         expr: increase(meshnode_gossip_greylisted_total[15m]) > 0
         labels: { severity: critical }
         annotations:
           summary: "A peer of {{ $labels.instance }} sends forged or invalid data"
-          runbook: docs/monitoring.md#meshnodepeergreylisted
+          runbook: See MeshNodePeerGreylisted on the page "Monitoring" of MeshNode's manual
 
       - alert: MeshNodeDiskFull
         expr: meshnode_state_free_bytes < 1e9
@@ -123,28 +123,28 @@ groups:
         labels: { severity: critical }
         annotations:
           summary: "{{ $labels.instance }} has {{ $value | humanize1024 }}B left for its state"
-          runbook: docs/monitoring.md#meshnodediskfull
+          runbook: See MeshNodeDiskFull on the page "Monitoring" of MeshNode's manual
 
       - alert: MeshNodeStateNotWritten
         expr: sum by (instance, file) (increase(meshnode_state_failures_total[10m])) > 0
         labels: { severity: critical }
         annotations:
           summary: "{{ $labels.instance }} cannot use {{ $labels.file }}"
-          runbook: docs/monitoring.md#meshnodestatenotwritten
+          runbook: See MeshNodeStateNotWritten on the page "Monitoring" of MeshNode's manual
 
       - alert: MeshNodeAccountsDisputed
         expr: increase(meshnode_accounts_compared_total{result="disputed"}[1h]) > 0
         labels: { severity: warning }
         annotations:
           summary: "{{ $labels.instance }} and another node disagree on the usage of requests"
-          runbook: docs/monitoring.md#meshnodeaccountsdisputed
+          runbook: See MeshNodeAccountsDisputed on the page "Monitoring" of MeshNode's manual
 
       - alert: MeshNodeJobsNeedAttention
         expr: meshnode_job_problems > 0
         labels: { severity: warning }
         annotations:
           summary: "The jobs of {{ $labels.model }} at {{ $labels.instance }} need a person: {{ $labels.kind }}"
-          runbook: docs/monitoring.md#meshnodejobsneedattention
+          runbook: See MeshNodeJobsNeedAttention on the page "Monitoring" of MeshNode's manual
 
       - alert: MeshNodeSchedulerDown
         expr: min by (instance) (meshnode_scheduler_up) == 0
@@ -152,7 +152,7 @@ groups:
         labels: { severity: warning }
         annotations:
           summary: "{{ $labels.instance }} cannot reach its scheduler, and starts no job"
-          runbook: docs/monitoring.md#meshnodeschedulerdown
+          runbook: See MeshNodeSchedulerDown on the page "Monitoring" of MeshNode's manual
 
       - alert: MeshNodeFilesRunOut
         expr: process_open_fds{job="meshnode"} / process_max_fds{job="meshnode"} > 0.8
@@ -160,11 +160,11 @@ groups:
         labels: { severity: warning }
         annotations:
           summary: "{{ $labels.instance }} has {{ $value | humanizePercentage }} of its open file limit in use"
-          runbook: docs/monitoring.md#meshnodefilesrunout
+          runbook: See MeshNodeFilesRunOut on the page "Monitoring" of MeshNode's manual
 
       - alert: MeshNodeTracesLost
         expr: increase(meshnode_trace_spans_dropped_total[15m]) > 0
         labels: { severity: info }
         annotations:
           summary: "{{ $labels.instance }} is dropping traces"
-          runbook: docs/monitoring.md#meshnodetraceslost
+          runbook: See MeshNodeTracesLost on the page "Monitoring" of MeshNode's manual

@@ -13,7 +13,7 @@ tests:
           - exp_labels: { instance: a1, job: meshnode, severity: critical }
             exp_annotations:
               summary: "a1 is not responding"
-              runbook: docs/monitoring.md#meshnodedown
+              runbook: See MeshNodeDown on the page "Monitoring" of MeshNode's manual
 
   - interval: 1m
     input_series:
@@ -25,7 +25,7 @@ tests:
           - exp_labels: { instance: a1, job: meshnode, severity: critical }
             exp_annotations:
               summary: "a1 is running but not ready for requests"
-              runbook: docs/monitoring.md#meshnodenotready
+              runbook: See MeshNodeNotReady on the page "Monitoring" of MeshNode's manual
 
   - interval: 1m
     input_series:
@@ -39,7 +39,7 @@ tests:
           - exp_labels: { instance: a1, job: meshnode, model: m, kind: held, severity: warning }
             exp_annotations:
               summary: "The jobs of m at a1 need a person: held"
-              runbook: docs/monitoring.md#meshnodejobsneedattention
+              runbook: See MeshNodeJobsNeedAttention on the page "Monitoring" of MeshNode's manual
       - { eval_time: 1m, alertname: MeshNodeSchedulerDown }
       - eval_time: 2m
         alertname: MeshNodeSchedulerDown
@@ -47,7 +47,7 @@ tests:
           - exp_labels: { instance: a1, severity: warning }
             exp_annotations:
               summary: "a1 cannot reach its scheduler, and starts no job"
-              runbook: docs/monitoring.md#meshnodeschedulerdown
+              runbook: See MeshNodeSchedulerDown on the page "Monitoring" of MeshNode's manual
 
   - interval: 1m
     input_series:
@@ -59,7 +59,7 @@ tests:
           - exp_labels: { instance: a1, job: meshnode, severity: critical }
             exp_annotations:
               summary: "The federation has revoked a1"
-              runbook: docs/monitoring.md#meshnoderevoked
+              runbook: See MeshNodeRevoked on the page "Monitoring" of MeshNode's manual
 
   - interval: 1m
     input_series:
@@ -71,7 +71,7 @@ tests:
           - exp_labels: { instance: a1, job: meshnode, severity: warning }
             exp_annotations:
               summary: "a1 cannot renew its certificate: 4 attempts have failed"
-              runbook: docs/monitoring.md#meshnodecertificatenotrenewed
+              runbook: See MeshNodeCertificateNotRenewed on the page "Monitoring" of MeshNode's manual
 
   - interval: 1m
     input_series:
@@ -83,7 +83,7 @@ tests:
           - exp_labels: { instance: a1, job: meshnode, severity: critical }
             exp_annotations:
               summary: "The certificate of a1 expires in 1h 0m 0s"
-              runbook: docs/monitoring.md#meshnodecertificateexpires
+              runbook: See MeshNodeCertificateExpires on the page "Monitoring" of MeshNode's manual
 
   - interval: 1m
     input_series:
@@ -95,7 +95,7 @@ tests:
           - exp_labels: { site: b, severity: warning }
             exp_annotations:
               summary: "15 responses from b were interrupted in 15 minutes"
-              runbook: docs/monitoring.md#meshnodestreamsbreak
+              runbook: See MeshNodeStreamsBreak on the page "Monitoring" of MeshNode's manual
 
   - interval: 1m
     input_series:
@@ -109,7 +109,7 @@ tests:
           - exp_labels: { instance: a1, model: m, severity: warning }
             exp_annotations:
               summary: "One in ten requests for m waits over 28s at a1"
-              runbook: docs/monitoring.md#meshnodequeuelong
+              runbook: See MeshNodeQueueLong on the page "Monitoring" of MeshNode's manual
 
   - interval: 1m
     input_series:
@@ -123,7 +123,7 @@ tests:
           - exp_labels: { model: m, site: b, severity: warning }
             exp_annotations:
               summary: "m at b takes 58.5s to its first token"
-              runbook: docs/monitoring.md#meshnodefirsttokenslow
+              runbook: See MeshNodeFirstTokenSlow on the page "Monitoring" of MeshNode's manual
 
   - interval: 1m
     input_series:
@@ -135,7 +135,7 @@ tests:
           - exp_labels: { instance: a1, job: meshnode, severity: critical }
             exp_annotations:
               summary: "A peer of a1 sends forged or invalid data"
-              runbook: docs/monitoring.md#meshnodepeergreylisted
+              runbook: See MeshNodePeerGreylisted on the page "Monitoring" of MeshNode's manual
 
   - interval: 1m
     input_series:
@@ -147,7 +147,7 @@ tests:
           - exp_labels: { instance: a1, job: meshnode, severity: critical }
             exp_annotations:
               summary: "a1 has 512MiB left for its state"
-              runbook: docs/monitoring.md#meshnodediskfull
+              runbook: See MeshNodeDiskFull on the page "Monitoring" of MeshNode's manual
 
   - interval: 1m
     input_series:
@@ -159,7 +159,7 @@ tests:
           - exp_labels: { instance: a1, file: usage.db, severity: critical }
             exp_annotations:
               summary: "a1 cannot use usage.db"
-              runbook: docs/monitoring.md#meshnodestatenotwritten
+              runbook: See MeshNodeStateNotWritten on the page "Monitoring" of MeshNode's manual
 
   - interval: 1m
     input_series:
@@ -171,7 +171,7 @@ tests:
           - exp_labels: { instance: a1, job: meshnode, result: disputed, severity: warning }
             exp_annotations:
               summary: "a1 and another node disagree on the usage of requests"
-              runbook: docs/monitoring.md#meshnodeaccountsdisputed
+              runbook: See MeshNodeAccountsDisputed on the page "Monitoring" of MeshNode's manual
 
   - interval: 1m
     input_series:
@@ -184,7 +184,7 @@ tests:
           - exp_labels: { instance: a1, job: meshnode, severity: warning }
             exp_annotations:
               summary: "a1 has 90% of its open file limit in use"
-              runbook: docs/monitoring.md#meshnodefilesrunout
+              runbook: See MeshNodeFilesRunOut on the page "Monitoring" of MeshNode's manual
 
   - interval: 1m
     input_series:
@@ -196,7 +196,7 @@ tests:
           - exp_labels: { instance: a1, job: meshnode, severity: info }
             exp_annotations:
               summary: "a1 is dropping traces"
-              runbook: docs/monitoring.md#meshnodetraceslost
+              runbook: See MeshNodeTracesLost on the page "Monitoring" of MeshNode's manual
 
   - name: a bad day, on which c1 is cut off and d1 dies
     interval: 1m
@@ -226,21 +226,21 @@ tests:
           - exp_labels: { site: d, node: d1, severity: critical }
             exp_annotations:
               summary: "The mesh has lost d/d1"
-              runbook: docs/monitoring.md#meshnodepeersaway
+              runbook: See MeshNodePeersAway on the page "Monitoring" of MeshNode's manual
       - eval_time: 20m
         alertname: MeshNodeModelAway
         exp_alerts:
           - exp_labels: { model: m, severity: warning }
             exp_annotations:
               summary: "m is available at no site"
-              runbook: docs/monitoring.md#meshnodemodelaway
+              runbook: See MeshNodeModelAway on the page "Monitoring" of MeshNode's manual
       - eval_time: 20m
         alertname: MeshNodeRequestsFail
         exp_alerts:
           - exp_labels: { model: r, severity: critical }
             exp_annotations:
               summary: "More than one in twenty requests for r fail"
-              runbook: docs/monitoring.md#meshnoderequestsfail
+              runbook: See MeshNodeRequestsFail on the page "Monitoring" of MeshNode's manual
       - { eval_time: 4m, alertname: MeshNodeUsersWait }
       - eval_time: 20m
         alertname: MeshNodeUsersWait
@@ -248,14 +248,14 @@ tests:
           - exp_labels: { model: w, severity: critical }
             exp_annotations:
               summary: "Users of w wait much longer than they were told"
-              runbook: docs/monitoring.md#meshnodeuserswait
+              runbook: See MeshNodeUsersWait on the page "Monitoring" of MeshNode's manual
       - eval_time: 20m
         alertname: MeshNodeSiteFails
         exp_alerts:
           - exp_labels: { site: e, severity: critical }
             exp_annotations:
               summary: "e fails much more often than other sites"
-              runbook: docs/monitoring.md#meshnodesitefails
+              runbook: See MeshNodeSiteFails on the page "Monitoring" of MeshNode's manual
 
   - name: all is well
     interval: 1m
