@@ -103,20 +103,20 @@ def test_without_the_provider_a_node_does_not_start(tmp_path: pathlib.Path, how:
     result = run("serve", "--config", configuration, environment={} if by_file else REQUIRED)
     assert result.returncode == 1
     line = only_line(result.stderr)
-    assert "fips" in line and "docs/operate/fips.md" in line
+    assert "fips" in line and '"FIPS mode" in the manual' in line
 
 
 @pytest.mark.parametrize("command", [["up", "topology/demo.json5"], ["models"]])
 def test_without_the_provider_no_command_runs(command: list[str]):
     result = run(*command, environment=REQUIRED)
     assert result.returncode == 1
-    assert "docs/operate/fips.md" in only_line(result.stderr)
+    assert '"FIPS mode" in the manual' in only_line(result.stderr)
 
 
 def test_a_provider_that_was_changed_is_refused(provider: dict[str, str], tmp_path: pathlib.Path):
     result = run("models", environment={**fips.damaged(tmp_path), **REQUIRED})
     assert result.returncode == 1
-    assert "docs/operate/fips.md" in only_line(result.stderr)
+    assert '"FIPS mode" in the manual' in only_line(result.stderr)
 
 
 def test_a_word_that_is_none():

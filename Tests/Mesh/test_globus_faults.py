@@ -287,7 +287,8 @@ def test_a_function_that_cannot_be_stopped_keeps_its_slot(site: Site):
         listed = httpx.get(f"{site.api}/mesh/receipts", headers={"Authorization": f"Bearer {TOKEN}"}).json()["receipts"]
         return [receipt["outcome"] for receipt in listed]
 
-    wait_for("the receipt says so", lambda: "clientGone: the task runs on at the endpoint" in outcomes(), START_SECONDS)
+    wait_for("the receipt says so", lambda: "clientGone: the Globus task keeps running at the endpoint" in outcomes(),
+             START_SECONDS)
     wait_for("its deadline frees the slot", lambda: site.gauge("meshnode_model_running") == 0, START_SECONDS)
     site.kill_functions()
 

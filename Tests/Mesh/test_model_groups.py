@@ -148,8 +148,8 @@ def test_a_group_is_listed_and_reloaded(node):
     ("groups", "words"),
     [
         ({"coder": []}, "a list of 1 to"),
-        ({"coder": ["coder"]}, "found the group coder"),
-        ({"coder": ["other"], "other": ["first"]}, "found the group other"),
+        ({"coder": ["coder"]}, "found the model group coder"),
+        ({"coder": ["other"], "other": ["first"]}, "found the model group other"),
         ({"first": ["second"]}, "is the name of a model"),
         ({"coder": "first"}, "list"),
     ],

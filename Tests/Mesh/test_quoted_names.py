@@ -45,7 +45,7 @@ FOREIGN = {
     "docs/serve/jobs.md": ["HF_TOKEN", "conda activate", "job_history_enable"],
     "docs/serve/models.md": ["HF_TOKEN", "SLURM_JWT"],
     "docs/serve/servers.md": ["--auto-truncate false", "--enable-metrics", "OLLAMA_CONTEXT_LENGTH"],
-    "docs/reference/configuration.md": ["API_KEY=value", "Remote-…", "X-Amzn-Oidc-…", "X-Auth-…", "realm_access.roles"],
+    "docs/reference/configuration.md": ["Remote-…", "X-Amzn-Oidc-…", "X-Auth-…", "realm_access.roles"],
     "docs/use/requests.md": ["APIConnectionError"],
     "docs/reference/server-fields.md": ["--allowed-media-domains", "image_embeds", "media_io_kwargs"],
     "docs/operate/hardening.md": ["nftables"],

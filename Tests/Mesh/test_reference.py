@@ -3,6 +3,7 @@
 import json
 import pathlib
 import re
+import shutil
 import subprocess
 import sys
 import urllib.error
@@ -13,7 +14,8 @@ import pytest
 
 from testkit.certificates import Authority
 from testkit.manual.pages import PAGES
-from testkit.rigs.harness import ROOT, Mesh, run
+from testkit.manual.source_text import SourceText
+from testkit.rigs.harness import PROGRAM, ROOT, Mesh, run
 from testkit.rigs.nodes import write_configuration
 
 COMMANDS_PAGE = PAGES["docs/reference/commands.md"].text
@@ -23,25 +25,61 @@ SECTIONS = dict(re.findall(r"^## ([a-z][\w -]*)\n(.*?)(?=^## |\Z)", COMMANDS_PAG
 
 def plain(text: str) -> str:
     """The words of a help text or a page, without line breaks and Markdown's marks."""
+    text = re.sub(r"\[([^][]+)\]\(\.\./[\w/-]+\.md\)", r'"\1" in the manual', text)
     return " ".join(re.sub(r"[\\`|]", "", text).replace("&lt;", "<").split())
 
 
 def test_the_reference_has_all_of_each_help_text():
     """A fresh page can still be incomplete: the generator may drop what the program wraps onto further lines."""
-    common = COMMANDS_PAGE.partition("\n## Common options")[2].partition("\n## ")[0]
+    common = COMMANDS_PAGE.partition("\n## Common options")[2].partition(f"\n## {next(iter(SECTIONS))}\n")[0]
     missing = []
     for command, section in SECTIONS.items():
-        summary = re.search(rf"^\| \[{command}\].*", COMMANDS_PAGE, re.MULTILINE)[0]
         referred = [row for other, names in re.findall(r"^As for \[(.*?)\](.*)", section, re.MULTILINE)
                     for row in SECTIONS[other].splitlines() if row.startswith("| `") and row.split()[1] in names]
-        page = plain("\n".join([summary, section, common, *referred]))
+        page = plain("\n".join([command, section, common, *referred])).lower()
         labels = rf"^(meshnode {command}: |Usage: meshnode |Arguments:|Options:|  --help .*|Commands:\n(?: .*\n)+)"
         text = re.sub(labels, "", run("help", *command.split()).stdout, flags=re.MULTILINE)
         # Paragraphs, and rows with their continuation lines.
-        parts = map(plain, re.split(r"\n\n|\n  (?! )", text))
-        missing += [f"{command}: {part}" for part in parts if part not in page]
+        parts = map(plain, re.split(r"\n\n|\n  (?! )", text.replace("[OPTIONS]", "")))
+        missing += [f"{command}: {part}" for part in parts if part.lower() not in page]
     assert len(SECTIONS) > 50
     assert not missing, "\n".join(missing)
+
+
+@pytest.mark.parametrize("option", ["format", "encoding", "quotes", "repeated-headings"])
+def test_help_lists_the_values_that_a_node_takes_for_a_table(openapi: dict, option: str):
+    """The command's lists are copies, because it cannot import the node's code."""
+    body = openapi["paths"]["/v1/batches"]["post"]["requestBody"]["content"]["application/json"]["schema"]
+    field = json.dumps(body["properties"]["table"]).partition(f'"{option.replace("-", "_")}": ')[2]
+    taken = json.loads(re.findall(r'"enum": (\[.*?\])', field)[0])
+    row = re.findall(rf"^  --{option} .*(?:\n   .*)*", run("help", "batch", "submit").stdout, re.MULTILINE)[0]
+    assert sorted(plain(row).partition("; values: ")[2].split(", ")) == sorted(taken)
+
+
+# Where the manual is
+
+def test_each_page_that_a_message_names_has_that_title():
+    titles = re.findall(r'case \w+ = "(.*)"', (ROOT / "Sources/Platform/Base/ManualPage.swift").read_text())
+    headings = [page.text.partition("\n")[0] for name, page in PAGES.items() if name.startswith("docs/")]
+    assert titles and not [title for title in titles if headings.count(f"# {title}") != 1]
+
+
+def test_no_message_names_a_file_of_the_source():
+    """An installed program has no such file. Name a page of the manual with `ManualPage`."""
+    literals = SourceText(list((ROOT / "Sources").rglob("*.swift"))).literals
+    named = {text for text in literals if re.search(r"(?<![\w/])(docs|deploy|scripts|topology)/", text)}
+    # The demo names its script only if it has found it. The other text is hashed, and must never change.
+    assert [text for text in named if "scripts/real-llm" not in text] == ["How much may be whose: docs/usage.md."]
+
+
+def test_help_says_where_the_manual_is(tmp_path: pathlib.Path):
+    program, link, manual = tmp_path / "prefix/bin/meshnode", tmp_path / "link", tmp_path / "prefix/share/doc/meshnode"
+    program.parent.mkdir(parents=True)
+    shutil.copy(PROGRAM, program)
+    link.symlink_to(program)
+    assert "The manual is the folder docs of MeshNode's source." in subprocess.check_output([link, "--help"], text=True)
+    manual.mkdir(parents=True)
+    assert f"The manual is in {manual.resolve()}." in subprocess.check_output([link, "--help"], text=True)
 
 
 # Roles
@@ -113,7 +151,8 @@ def test_a_new_route_without_a_role_is_not_called_public(openapi: dict):
     ("/resource_server/", "v1/models"), ("/federated/v1/", "models"), ("/deployments/", "alpha~m/v1/models")])
 def test_firsts_routes_need_a_role_as_the_page_says(mesh: Mesh, openapi: dict, prefix: str, path: str):
     assert {"bearer": []} in openapi["paths"][prefix + "{path}"]["post"]["security"]
-    assert "Role: user." in API_PAGE.partition(f"### `GET {prefix}{{path}}`")[2].partition("##")[0]
+    section = API_PAGE.partition("\n## FIRST\n")[2].partition("\n## ")[0]
+    assert "These routes need the role `user`." in section and f"### `GET {prefix}{{path}}`" in section
     with pytest.raises(urllib.error.HTTPError, match="401"):
         urllib.request.urlopen(mesh.node("alpha").api + prefix + path, timeout=30)
 

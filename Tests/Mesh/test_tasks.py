@@ -83,7 +83,7 @@ def test_the_endpoint_may_stand_anywhere_in_the_body(sites, body):
 def test_a_task_goes_only_to_a_site_that_lists_its_endpoint(sites):
     assert {task(sites.b, endpoint="masks/v2.1").json()["server"] for _ in range(8)} == {"a"}
     assert {got.path for got in sites.servers[0].tasks} == {"/v1/masks/v2.1"}
-    assert "b: it does not list this endpoint" in task(sites.c, "sam@b", "masks/v2.1").json()["error"]["message"]
+    assert "b: it does not list the task's path" in task(sites.c, "sam@b", "masks/v2.1").json()["error"]["message"]
 
 
 @pytest.mark.parametrize(

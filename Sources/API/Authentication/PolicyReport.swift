@@ -100,7 +100,7 @@ package struct DescribedUser {
         guard let name = exchange.query(parameter), !name.isEmpty, name.utf8.count <= IdentityLimits.textBytes else {
             throw APIError(
                 400, code: "missing_parameter", parameter: parameter,
-                "specify the user: \(parameter)=alice@anl.gov, or \(parameter)=static:NAME for a token of the configuration")
+                "specify the user: \(parameter)=alice@anl.gov, or \(parameter)=static:NAME for a static token")
         }
         func list(_ key: String) -> [String] { exchange.queries(key, atMost: Self.maxListItems).compactMap { $0 } }
         identity = UserIdentity(

@@ -13,14 +13,14 @@ extension NodeAPI {
                 .storedData, "List a response's input items",
                 query: [
                     .init(name: "limit", text: "maximum number of items; default 20", schema: .count(1...100)),
-                    .init(name: "order", text: "of input items", schema: .word(["asc", "desc"])),
+                    .init(name: "order", text: "the order of the input items", schema: .word(["asc", "desc"])),
                     .init(name: "after", text: "start after the item with this id"),
                 ],
                 response: .anything))
         registry.route(
             "storedResponse", .post, "/v1/responses/{id}/cancel", role: .user, handler: storedResponse,
             .init(
-                .storedData, "Cancel a background response", text: "One that has ended is returned as it is.",
+                .storedData, "Cancel a background response", text: "A response that has ended is returned unchanged.",
                 response: .anything))
         registry.route(
             "storedResponse", .get, "/v1/responses/{id}", role: .user, handler: storedResponse,

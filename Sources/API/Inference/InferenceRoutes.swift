@@ -32,15 +32,18 @@ extension NodeAPI {
         registry.route(
             "model", .get, "/v1/models/{id}", role: .user, handler: showModel,
             .init(
-                .models, "Get a model", text: "By its id or an alias, optionally followed by `@SITE`.",
+                .models, "Get a model", text: "`{id}` is the model's id or an alias, optionally followed by `@SITE`.",
                 query: [
-                    .init(name: "continues", text: "a site; `continuation` says how each site can resume its responses")
+                    .init(
+                        name: "continues",
+                        text: "a site; `continuation` then says how each site can resume that site's responses")
                 ],
                 response: .named("Model")))
         registry.route(
             "codexModels", .get, CodexCatalog.path, role: .user, handler: listCodexModels,
             .init(
-                .models, "List your models as Codex's catalog", text: "For `model_catalog_url` of Codex's provider.",
+                .models, "List your models as Codex's catalog",
+                text: "Use this URL as `model_catalog_url` of Codex's provider.",
                 response: ["models": [["slug": .text, "context_window": .maybe(.integer), "base_instructions": .text]]]))
         registry.route(
             "inputTokens", .post, "/v1/responses/input_tokens", role: .user, handler: runTokenCount,

@@ -45,7 +45,8 @@ extension NodeAPI {
         }
         let offered = members(of: group)
         guard let first = offered.first else {
-            let message = "no site has a model of the group \(group.name): \(group.memberNames.joined(separator: ", "))"
+            let message =
+                "no site has a model of the model group \(group.name): \(group.memberNames.joined(separator: ", "))"
             guard readiness.mayLackCatalogs else {
                 throw APIError(404, code: "model_not_found", parameter: "model", message)
             }

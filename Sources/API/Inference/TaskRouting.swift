@@ -20,7 +20,8 @@ extension ModelRoutes {
         guard listed.contains(endpoint) || permitted.isEmpty else {
             throw APIError(
                 400, code: "unsupported_endpoint", parameter: "endpoint",
-                "\(id) has no endpoint \(endpoint); it has \(listed.isEmpty ? "none" : listed.joined(separator: ", "))")
+                "\(id) has no path \(endpoint) for tasks; it has \(listed.isEmpty ? "none" : listed.joined(separator: ", "))"
+            )
         }
         needs.endpoint = endpoint
         if let site = try tiedSite(for: needs, meshState) { needs.sites = [site] }

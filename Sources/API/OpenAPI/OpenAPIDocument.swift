@@ -151,7 +151,7 @@ extension OpenAPIDocument {
         }
         var errors: [(String, String)] = []
         if let role = route.role {
-            errors.append(("401", "The token is missing or unknown"))
+            errors.append(("401", "The credential is missing or unknown"))
             errors.append(("403", role > .user ? "The role \(role.name) is needed" : "Access denied"))
         }
         if route.kind.inference != nil { errors += inferenceErrors.map { ("\($0.0)", $0.1) } }
@@ -217,7 +217,7 @@ extension OpenAPIDocument {
                 $0.field("type", "apiKey")
                 $0.field("in", "header")
                 $0.field("name", "x-api-key")
-                $0.field("description", "The same token, as Anthropic's clients send it")
+                $0.field("description", "An API key or any other credential, as Anthropic's clients send it")
             }
         }
         components.object("schemas") { schemas in

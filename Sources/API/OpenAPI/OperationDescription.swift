@@ -101,14 +101,14 @@ extension [OperationDescription.Parameter] {
     /// The model and the data classes to evaluate.
     package static let policy: Self = [
         .init(name: "model", text: "the model, by id or alias", isRequired: true),
-        .init(name: "data_class", text: "a data class label; repeatable"),
+        .init(name: "data_class", text: "a data label; repeatable"),
     ]
 
     /// Parameters that describe a hypothetical user.
     package static func described(by name: String, isRequired: Bool) -> Self {
         [
             .init(
-                name: name, text: "a user name, or `static:NAME` for a token of the configuration", isRequired: isRequired),
+                name: name, text: "a user name, or `static:NAME` for a static token", isRequired: isRequired),
             .init(name: "domain", text: "the domain of the user's identity provider"),
             .init(name: "identityProvider", text: "the identity provider's UUID"),
             .init(name: "group", text: "the UUID of one of the user's groups; repeatable"),
@@ -178,7 +178,7 @@ extension InferenceRoute {
         case .imageVariations: "Variations of an image (OpenAI)"
         case .classify: "Classify texts (vLLM)"
         case .pooling: "Run a pooling model, for example to get one vector per token (vLLM)"
-        case .tasks: "Call one of a model's own endpoints, for example to segment an image (FIRST)"
+        case .tasks: "Send a task to one of a model's own paths, for example to segment an image (FIRST)"
         }
     }
 

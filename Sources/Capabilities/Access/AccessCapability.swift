@@ -49,10 +49,10 @@ package struct AccessCapability: Capability {
         let unknown = api.endUserKeys.names.filter { name in holder(named: name) != name && !keys.contains { $0.id == name }
         }
         return ambiguous.map {
-            "the token \($0) has the name of a user, and rules cannot tell them apart: rename the token, or remove the user"
+            "the static token \($0) has the name of a user, and rules cannot tell them apart: rename the token, or remove the user"
         }
             + unknown.map {
-                "endUsers: \($0) is not the id of a key, nor the name of a token or a user, so it has no effect yet"
+                "endUsers: \($0) is not the id of a key, nor the name of a static token or a user, so it has no effect yet"
             }
     }
 

@@ -28,7 +28,7 @@ extension AccessCapability {
             "keyExtension", .post, "/mesh/keys/{id}/extend", role: .operate, handler: extendKey,
             .init(
                 .operators, "Give a key the lifetime of a new one",
-                text: "By its id or its name. Not for the keys of people who log in at an identity provider.",
+                text: "`{id}` is the key's id or name. Not for the keys of people who log in at an identity provider.",
                 body: .init(schema: ["expiresInSeconds": .keyLifetime], example: "{}"),
                 response: [
                     "id": .text, "name": .text, "owner": .text, "expiresAt": .time, "warnings": [.text],
@@ -37,7 +37,8 @@ extension AccessCapability {
         registry.route(
             "key", .delete, "/v1/keys/{id}", role: .user, handler: revokeKey,
             .init(
-                .keys, "Revoke a key", text: "By its id or its name. Users can revoke their own keys, operators any key.",
+                .keys, "Revoke a key",
+                text: "`{id}` is the key's id or name. Users can revoke their own keys, operators any key.",
                 response: ["id": .text, "object": .text, "deleted": .boolean, "replicasAway": .replicasAway]))
         registry.route(
             "projects", .get, "/v1/projects", role: .user, handler: listProjects,

@@ -72,7 +72,7 @@ extension AccessCapability {
         guard !access.tokenNames.contains(where: { $0.lowercased() == name }) else {
             throw APIError(
                 409, code: "name_taken", parameter: "name",
-                "\(name) is a token in this node's configuration: choose another name")
+                "\(name) is a static token in this node's configuration: choose another name")
         }
         if users.user(named: name) == nil, isNamedByRules(name), try await users.hasRemoved(name: name) {
             throw APIError(
@@ -123,7 +123,7 @@ extension AccessCapability {
     private func noUser(_ name: String) -> APIError {
         let hint =
             access.tokenNames.contains(name)
-            ? "that is a token in this node's configuration" : "meshnode users list shows all"
+            ? "that is a static token in this node's configuration" : "meshnode users list shows all"
         return APIError(404, code: "user_not_found", "there is no user \(name.prefix(LocalUser.maxNameBytes)) here: \(hint)")
     }
 
@@ -212,7 +212,7 @@ extension AccessCapability {
         needs.nowSeconds = now
         let routes = meshState.view.routes.values
         guard !routes.isEmpty, !routes.contains(where: { api.mayUse($0, needs, caller) }) else { return [] }
-        return ["the access rules let \(user.name) use no model: add the name to their users (docs/rules/access.md)"]
+        return ["the access rules let \(user.name) use no model: add the name to their users (see \(ManualPage.access))"]
     }
 
     /// Whether a rule of this node, or of any site's model, lists the name.

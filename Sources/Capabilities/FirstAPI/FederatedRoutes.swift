@@ -41,7 +41,7 @@ extension FirstCapability {
     func registerFederated(in registry: inout Registry) {
         let paths = [
             ("firstFederated", "/federated/v1/{path}", "Models and inference at any site, as in FIRST 2"),
-            ("firstDeployment", "/deployments/{path}", "The same for one model at one site: `SITE~MODEL/v1/…`"),
+            ("firstDeployment", "/deployments/{path}", "Inference with one model at one site: `SITE~MODEL/v1/…`"),
         ]
         for (name, path, summary) in paths {
             for method in [HTTPMethod.get, .post] {
@@ -61,7 +61,7 @@ extension FirstCapability {
         guard let path = FederatedPath(call.exchange.path) else {
             throw APIError(
                 404, code: "unknown_route",
-                "no route \(call.exchange.path.prefix(200)) here; docs/reference/first.md lists all")
+                "no route \(call.exchange.path.prefix(200)) here; for all routes, see \(ManualPage.firstAPI)")
         }
         guard (call.exchange.request.head.method == .post) == (path.route != nil) else {
             throw APIError(

@@ -49,7 +49,8 @@ package struct FirstCapability: Capability {
         let exchange = call.exchange
         guard let path = FirstPath(exchange.path) else {
             throw APIError(
-                404, code: "unknown_route", "no route \(exchange.path.prefix(200)) here; docs/reference/first.md lists all")
+                404, code: "unknown_route",
+                "no route \(exchange.path.prefix(200)) here; for all routes, see \(ManualPage.firstAPI)")
         }
         let method = exchange.request.head.method
         guard method == path.method || method == .head && path.method == .get else {

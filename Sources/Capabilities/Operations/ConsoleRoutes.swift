@@ -9,7 +9,7 @@ extension OperationsCapability {
         registry.route(
             "console", .get, "/mesh/console", role: nil, handler: serveConsole,
             .init(
-                .node, "The console, a page that reads `/mesh/*` with a viewer's token",
+                .node, "The console, a page that reads `/mesh/*` with a viewer's credential",
                 responses: [.init(type: "text/html", schema: .text)]))
         registry.route(
             "consoleFile", .get, "/mesh/console/{file}", role: nil, handler: serveConsoleFile,

@@ -26,7 +26,8 @@ package struct QuotasCapability: Capability {
             "quotas", .get, "/mesh/quotas", role: .viewer, handler: showQuotas,
             .init(
                 .mesh, "Quota usage, fullest first",
-                text: "Quotas that this node has used, lent or borrowed in the current minute, day or month; 500 at most.",
+                text:
+                    "Lists up to 500 quotas that this node has used, lent or borrowed in the current minute, day or month.",
                 response: .quotas))
         registry.route(
             "ownQuotas", .get, "/v1/quotas", role: .user, handler: showOwnQuotas,
@@ -123,7 +124,7 @@ package struct QuotasCapability: Capability {
         if let quotas = meshState.quotas {
             page.family(
                 .counter, "meshnode_quota_refusals_total",
-                "Requests that a quota refused, by quota name; API key limits have none."
+                "Requests that a quota refused, by quota name, which is empty for an API key's own limit."
             ) { series in
                 for refusal in quotas.refusals { series.add(["quota": refusal.rule], refusal.count) }
             }

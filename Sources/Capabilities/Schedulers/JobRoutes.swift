@@ -53,13 +53,13 @@ extension JobsCapability {
             "job_cancel", .post, "/mesh/jobs/cancel", role: .operate, handler: cancelJob,
             .init(
                 .operators, "End a job once its server has no more requests",
-                text: "Another takes its place only for a new or waiting request, a pin or a minimum.",
+                text: "Another job replaces it only if a request, a pin or a minimum of servers needs one.",
                 body: .init(schema: ["job": .text], example: #"{"job":"4711"}"#), response: ["job": .text]))
         registry.route(
             "job_attach", .post, "/mesh/jobs/attach", role: .operate, handler: makeScript,
             .init(
                 .operators, "Make a script that attaches a server to a model by hand",
-                text: "The script holds a secret token, which must be used within an hour, and works for one run.",
+                text: "The script holds a secret, which must be used within an hour, and works for one run.",
                 body: .init(schema: ["model": .text], example: #"{"model":"llama-8b"}"#),
                 response: ["job": .text, "script": .text]))
     }

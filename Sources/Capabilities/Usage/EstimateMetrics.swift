@@ -23,11 +23,14 @@ extension RoutingView {
             Double($0.streams)
         }
         counter(
-            "meshnode_expected_wait_seconds_total", "Expected time to the first token of those streams.",
+            "meshnode_expected_wait_seconds_total",
+            "Expected time to the first token of streams that had a choice of servers.",
             \.expectedWaitSeconds)
-        counter("meshnode_real_wait_seconds_total", "Real time to the first token of those streams.", \.realWaitSeconds)
         counter(
-            "meshnode_wait_error_seconds_total", "Absolute differences between their expected and real waits.",
+            "meshnode_real_wait_seconds_total", "Real time to the first token of streams that had a choice of servers.",
+            \.realWaitSeconds)
+        counter(
+            "meshnode_wait_error_seconds_total", "Absolute differences between streams' expected and real waits.",
             \.waitErrorSeconds)
         counter("meshnode_expected_cached_tokens_total", "Prompt tokens that site selection expected in a server's cache.") {
             Double($0.expectedCachedTokens)

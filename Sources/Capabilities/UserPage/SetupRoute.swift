@@ -15,13 +15,15 @@ extension UserPageCapability {
         registry.route(
             "pageSetup", .get, "/page/setup", role: .user, handler: showSetup,
             .init(
-                .page, "What to copy so that each client uses a model",
+                .page, "Get each client's settings for a model",
                 text: "The settings are those of `meshnode setup --print`. `keyPlaceholder` stands where the key goes.",
                 query: [
                     .init(name: "model", text: "the model", isRequired: true),
                     .init(name: "shell", text: "default `posix`", schema: .enumeration(SetupGuide.Shell.self)),
                     .init(name: "address", text: "the node's address as the user reaches it; default `advertise.api`"),
-                    .init(name: "ability", text: "one of the response's `abilities`; default the first"),
+                    .init(
+                        name: "ability", text: "the capability to show, one of the response's `abilities`; default the first"
+                    ),
                     .init(name: "dataClass", text: "a data label for every request"),
                     .init(name: "project", text: "the project of every request"),
                 ],

@@ -49,23 +49,24 @@ package struct UserPageCapability: Capability {
         registry.route(
             "pageCertificate", .get, OfferedRoot.path, role: nil, handler: sendCertificate,
             .init(
-                .page, "The root by which to trust this node under the name in the URL",
-                text: "Only a node that certifies itself has one. It can vouch for no other server.",
+                .page, "Get the root certificate for the host name in the URL",
+                text: "Only a node that issues its own certificate has one. That root is valid for no other server.",
                 responses: [.init(type: "application/x-pem-file", schema: .text)]))
         registry.route(
             "pageSession", .post, "/page/session", role: .user, handler: openSession,
             .init(
-                .page, "Exchange a token or key for the page's token",
-                text: "It has the role `user`, and ends after an hour or with the node's process.", response: .pageSession,
+                .page, "Exchange a static token, login token or API key for the page's access token",
+                text: "The access token has the role `user`, and ends after an hour or with the node's process.",
+                response: .pageSession,
                 status: 201))
         registry.route(
             "pageSession", .delete, "/page/session", role: .user, handler: closeSession,
-            .init(.page, "End the page's token that is sent", response: ["deleted": .boolean]))
+            .init(.page, "Revoke the page's access token that this request carries", response: ["deleted": .boolean]))
         registry.route(
             "pageLink", .post, "/page/link", role: nil, handler: logInWithLink,
             .init(
-                .page, "Exchange the secret of a login link from `users add` for the page's token",
-                text: "It works once. The token lasts for a year, or until its user logs out or is removed.",
+                .page, "Exchange the secret of a login link from `users add` for the page's access token",
+                text: "The link works once. The access token lasts for a year, or until its user logs out or is removed.",
                 body: .init(schema: ["secret": .text], example: #"{"secret":"SECRET"}"#), response: .pageSession, status: 201
             ))
         registerSetup(in: &registry)

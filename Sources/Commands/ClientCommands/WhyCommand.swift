@@ -72,7 +72,7 @@ package enum WhyCommand {
             text +=
                 "request \(Quoting.cut(response.requestId, scalars: 100)): the reason for its route is no longer available. "
             text +=
-                "Its entry node keeps receipts for a while, longer after a problem (docs/operate/troubleshooting.md)\n"
+                "Its entry node keeps receipts for a while, longer after a problem (see \(ManualPage.troubleshooting))\n"
         }
         var table = Table([
             "BOOKS OF", "IT CAME TO", "RAN AT", "TOKENS IN", "OUT", "FIRST TOKEN", "TOOK", "OUTCOME", "STATUS",

@@ -77,7 +77,7 @@ package struct LeaveCommand {
         guard !invocation.flag(.leaveMembers) else { return Output.note("warning: \(warning)") }
         throw CommandFailure(
             exitCode: 1,
-            message: "\(warning). Nothing has changed. Make another node an authority first (docs/operate/federation.md), "
+            message: "\(warning). Nothing has changed. Make another node an authority first (see \(ManualPage.federation)), "
                 + "end their membership with meshnode federation revoke, or leave all the same with --force")
     }
 

@@ -23,7 +23,7 @@ package enum RemoveCommand {
         }
         for (group, members) in after.modelGroups.members.sorted(by: { $0.key < $1.key })
         where !lost.isDisjoint(with: members) {
-            Output.write("the group \(group) still names \(members.filter(lost.contains).joined(separator: ", "))\n")
+            Output.write("the model group \(group) still names \(members.filter(lost.contains).joined(separator: ", "))\n")
         }
     }
 

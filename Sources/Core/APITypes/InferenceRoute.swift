@@ -97,6 +97,11 @@ public enum InferenceRoute: UInt8, CaseIterable, Sendable {
         }
     }
 
+    /// The routes that batches support.
+    package static let forBatches: [Self] = [
+        .chat, .completions, .embeddings, .responses, .rerank, .score, .messages, .tasks,
+    ]
+
     /// Whether the route compares a query with each of a list of texts.
     public var pairsTexts: Bool { self == .rerank || self == .score }
 

@@ -1,3 +1,4 @@
+import Base
 import Scaling
 import Selection
 
@@ -9,7 +10,7 @@ package struct NodeHealth: Codable, Sendable, Equatable {
     package var stateFreeBytes: UInt64
     /// Entries buffered in memory for its databases.
     package var heldEntries: Int
-    /// How long a new task would wait to be submitted to Globus Compute, at the slowest endpoint; nil without endpoints.
+    /// How long a new Globus task would wait to be submitted to Globus Compute, at the slowest endpoint; nil without endpoints.
     package var globusQueueSeconds: Double?
     /// Whether it serves only its own users with its own models; nil from older versions.
     package var isIsolated: Bool?
@@ -45,7 +46,7 @@ package struct NodeHealth: Codable, Sendable, Equatable {
 
     /// What to do about a node that others cannot reach.
     package static let adviceIfUnreachable =
-        "give the network team the output of meshnode doctor --firewall, or name carriers (docs/serve/network.md)"
+        "give the network team the output of meshnode doctor --firewall, or name carriers (see \(ManualPage.network))"
 
     package struct JobProblem: Codable, Sendable, Equatable {
         package static let maxCount = 8

@@ -1,3 +1,4 @@
+import Base
 import Gossip
 import Selection
 import Transport
@@ -100,13 +101,13 @@ extension NodeConfiguration {
         table.text("site", &site) { $0.label() }
         table.text("node", &node) { $0.label() }
         FullNodeName.visit(former: &formerNames, table)
-        table.comment("Where it listens: clients at api, other nodes at mesh. Port 0 lets the kernel choose.")
+        table.comment("Where the node listens: clients at api, other nodes at mesh. Port 0 lets the kernel choose.")
             .object("listen", .required) {
                 listen.visit($0, isProtected: tls != nil || !trustedProxies.isEmpty, advertise: advertise)
             }
         table.comment("The federation's root, and this node's certificate and key.")
             .object("trust", .required) { trust.visit($0) }
-        table.comment("Mesh addresses of nodes to join by.").written(if: true)
+        table.comment("Mesh addresses of nodes through which this node finds the mesh.").written(if: true)
             .list("seeds", &seeds, atMost: 64) { $0.hostAndPort() }
         table.section("proxy", &proxy)
         table.text("stateDirectory", &stateDirectory) { $0.directory() }
@@ -115,7 +116,7 @@ extension NodeConfiguration {
         LinkConfiguration.visit(&links, table, own: table.reading?["federation"])
         table.section("clusters", &clusters)
         table.section("cors", &cors)
-        table.comment("Event loops; 0 is one a core.").integer("loops", &loops, in: 0...Self.maxLoops)
+        table.comment("The number of event loops; 0 means one per core.").integer("loops", &loops, in: 0...Self.maxLoops)
         table.written(if: true).section("limits", &limits)
         Settings.visitNodeSettings(&gossip, table)
         table.section("routing", &routing)
@@ -147,7 +148,7 @@ extension NodeConfiguration {
     /// Renders the configuration as a commented file that decodes to an equal value. It contains no secrets, only references to them.
     package func render() -> String {
         var out = ConfigurationWriter()
-        out.comment("One node of a MeshNode federation. docs/reference/configuration.md explains every field.")
+        out.comment("One node of a MeshNode federation. For every field, see \(ManualPage.configuration).")
         out.object(nil) { out in out.settings(of: self) { $0.visit($1) } }
         return out.text
     }

@@ -210,8 +210,8 @@ package struct MeshFindings {
                 findings.append(
                     .warn(
                         "globus",
-                        "tasks of \(node.name) wait \(short(seconds)) s until they are submitted to Globus Compute",
-                        "see docs/serve/globus.md on its rate limit"))
+                        "Globus tasks of \(node.name) wait \(short(seconds)) s until they are submitted to Globus Compute",
+                        "Globus limits the rate of submissions: see \(ManualPage.globusRules)"))
             }
             return findings.map { $0.about(site: node.site, node: node.node) }
         }
@@ -234,7 +234,7 @@ package struct MeshFindings {
                     .warn(
                         "catalog",
                         "\(node.name) cannot offer \(counted(count, "model")), such as \(node.firstUnofferedModel ?? "")",
-                        "see docs/serve/models.md on discover, adapters and the size of a catalog"))
+                        "narrow the patterns in discover and adapters; for the limits, see \(ManualPage.models)"))
             }
             if let count = node.modelsWithoutScheduler {
                 findings.append(

@@ -59,7 +59,8 @@ struct Ports: Sendable {
                 refusals.shed.load(ordering: .relaxed))
             page.gauge("meshnode_held_bodies_bytes", "Memory that counts against `limits.heldBodiesBytes`.", memory.inUse)
             page.counter(
-                "meshnode_held_bodies_refused_total", "Times that a request was refused such memory.", memory.refusals)
+                "meshnode_held_bodies_refused_total", "Requests refused because of `limits.heldBodiesBytes`.",
+                memory.refusals)
         }
     }
 

@@ -21,11 +21,11 @@ package enum LoggedFault: CaseIterable, Sendable {
         case .storage: "check the free space and the permissions of the state directory"
         case .disabledStore: "correct that, and restart the node"
         case .descriptors: "raise the limit, and restart the node"
-        case .overload: "give the node more cores, or add a replica (docs/serve/replicas.md)"
+        case .overload: "give the node more cores, or add a replica (see \(ManualPage.replicas))"
         case .apiCertificate: "check the files that tls names; the node keeps trying"
         case .issuer: "put a matching certificate and key where trust.issuer names them"
         case .logins: "in an outage of Globus, API keys keep working, and logins return by themselves"
-        case .peer: "ask that site's operator; if its key may be stolen, see docs/operate/compromise.md"
+        case .peer: "ask that site's operator; if its key may be stolen, see \(ManualPage.compromise)"
         }
     }
 

@@ -110,12 +110,15 @@ public final class BodyCache: Sendable {
 
     public func add(to page: inout MetricsPage) {
         let bytes = state.withLock { $0.kept.bytes + $0.sent.bytes }
-        page.gauge("meshnode_cached_bodies_bytes", "Memory of recent requests that need not be sent again.", bytes)
+        page.gauge(
+            "meshnode_cached_bodies_bytes", "Memory for recent request bodies, which other nodes then need not send again.",
+            bytes)
         page.counter(
             "meshnode_difference_saved_bytes_total", "Bytes not sent, because the other node had them.",
             savedBytes.load(ordering: .relaxed))
         page.counter(
-            "meshnode_difference_misses_total", "Requests sent again in full, because the other node lacked their base.",
+            "meshnode_difference_misses_total",
+            "Requests sent again in full, because the other node no longer had their earlier part.",
             misses.load(ordering: .relaxed))
     }
 }

@@ -240,7 +240,7 @@ extension MeshPort {
     ) throws(HTTPSyntaxError) {
         if let member { task.address(to: member, in: bytes) }
         guard let endpoint = task.needs.endpoint, model.variant.lists(endpoint: endpoint) else {
-            throw HTTPSyntaxError(status: 400, reason: "\(model.id) does not list this endpoint at site \(state.me.site)")
+            throw HTTPSyntaxError(status: 400, reason: "\(model.id) does not list the task's path at site \(state.me.site)")
         }
     }
 

@@ -97,7 +97,8 @@ private func invocation(_ line: String) throws -> Invocation {
             ("revoke", "unknown command \"revoke\"; did you mean keys revoke or federation revoke?"),
             ("zzzzzz", "unknown command \"zzzzzz\"; allowed: demo, up, simulate, share"),
             ("--json", "found \"--json\"; allowed before"),
-            ("up", "up: TOPOLOGY is missing: a topology file, such as topology/demo.json5"),
+            ("up", "up: TOPOLOGY is missing: a file that describes the sites and their models"),
+            ("completions", "completions: SHELL is missing: your shell; values: bash, zsh, fish"),
             ("up a b", "up: found \"b\" too many; allowed: one TOPOLOGY"),
             ("demo a", "demo: found \"a\" too many; allowed: options only"),
             ("up a --sate d", "up: unknown option \"--sate\"; did you mean --state?"),
@@ -169,15 +170,27 @@ private func invocation(_ line: String) throws -> Invocation {
         }
     }
 
-    @Test("help of the program is five short groups", arguments: ["--help", "-h", "help"])
+    @Test("help of the program is six short groups, and starts with share", arguments: ["--help", "-h", "help"])
     func programHelp(line: String) throws {
         guard case .help(let text) = try parse(line) else { throw UsageError(description: "no help") }
         let groups = text.split(separator: "\n\n").map { $0.split(separator: "\n") }.filter { $0[0].hasSuffix(":") }
-        #expect(
-            groups.map { $0[0] } == ["Use models:", "Run a node:", "Run a federation:", "Look at the mesh:", "Try it out:"])
+        let titles = [
+            "Share your own models", "Use models", "Run a node", "Run a federation", "Look at the mesh", "Try it out",
+        ]
+        #expect(groups.map { String($0[0].dropLast()) } == titles)
+        #expect(groups[0].dropFirst().map { $0.split(separator: " ")[0] } == ["share,", "add,", "users"])
         #expect(groups.allSatisfy { $0.count <= 6 })
         #expect(text.contains("\n  login, logout, token, keys  ") && text.contains("\n  federation create, join, leave  "))
         #expect(text.split(separator: "\n").allSatisfy { $0.count <= 100 })
+    }
+
+    @Test("help lists every value of a fixed set", arguments: CommandSpecification.all)
+    func helpListsChoices(command: CommandSpecification) {
+        let text = HelpText.command(command).split(whereSeparator: \.isWhitespace).joined(separator: " ")
+        for completion in command.options.map(\.completion) + command.positionals.map(\.completion) {
+            guard case .words(let words) = completion else { continue }
+            #expect(text.contains("values: \(words.joined(separator: ", ")) "))
+        }
     }
 
     @Test("each command is in one group, and help --all names it")

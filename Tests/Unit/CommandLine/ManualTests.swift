@@ -14,7 +14,7 @@ import Testing
     }
 
     @Test func pagesMatchTheHelp() throws {
-        let pages = Dictionary(uniqueKeysWithValues: ManualPage.all.map { ($0.name, $0.text) })
+        let pages = Dictionary(uniqueKeysWithValues: ManPage.all.map { ($0.name, $0.text) })
         #expect(pages.count == CommandSpecification.all.count + 1)
         let status = try #require(pages["meshnode-status"])
         #expect(status.contains(".SH OPTIONS\n.TP\n\\fB\\-\\-without SITE\\fR\n"))
@@ -23,6 +23,6 @@ import Testing
     }
 
     @Test func escapesRoffSyntax() {
-        #expect(ManualPage.escaped(".\\-'") == "\\&.\\e\\-\\(aq")
+        #expect(ManPage.escaped(".\\-'") == "\\&.\\e\\-\\(aq")
     }
 }

@@ -20,7 +20,7 @@ extension AccessCapability {
             .init(
                 .operators, "Block a peer, a user, a key or a model at this node and its replicas",
                 text:
-                    "A key goes by its id or its name. `warning` is set if the block matches nothing that this node knows.",
+                    "Name a key by its id or its name. `warning` is set if the block matches nothing that this node knows.",
                 body: .init(
                     schema: .blockRequest,
                     example: #"{"kind":"user","subject":"eve@example.org","reason":"stolen laptop","seconds":86400}"#),

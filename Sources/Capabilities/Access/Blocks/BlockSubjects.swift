@@ -25,7 +25,7 @@ extension AccessCapability {
         switch request.kind {
         case .key:
             guard holder(named: subject) == nil, !keys.contains(where: { $0.id == subject }) else { return nil }
-            return "no key, token or user of this node is called \(subject): meshnode keys list --all shows the keys"
+            return "no key, static token or user of this node is called \(subject): meshnode keys list --all shows the keys"
         case .user:
             guard !knowsUser(EndUser.owner(in: subject)) else { return nil }
             let hint =

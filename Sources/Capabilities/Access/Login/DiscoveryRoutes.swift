@@ -13,7 +13,7 @@ extension AccessCapability {
         registry.route(
             "wellKnown", .get, "/.well-known/meshnode", role: nil, handler: showWellKnown,
             .init(
-                .node, "What a client needs to know before it has a token",
+                .node, "What a client needs to know before it has a credential",
                 query: [
                     .init(
                         name: "challenge",
@@ -23,7 +23,7 @@ extension AccessCapability {
         registry.route(
             "protectedResource", .get, "/.well-known/oauth-protected-resource", role: nil, handler: showProtectedResource,
             .init(
-                .node, "The authorization servers that issue tokens for this node (RFC 9728)",
+                .node, "The authorization servers that issue login tokens for this node (RFC 9728)",
                 text: "Returns 404 if no login is configured.",
                 response: ["resource": .text, "authorization_servers": [.text], "scopes_supported": .optional([.text])]))
     }

@@ -31,7 +31,7 @@ extension AccessCapability {
         registry.route(
             "loginCallback", .get, "/login/callback", role: nil, handler: finishLogin,
             .init(
-                .login, "OAuth redirect endpoint",
+                .login, "Receive the identity provider's redirect after a login",
                 query: ["state", "code", "error", "error_description"].map { .init(name: $0, text: "see RFC 6749") }
                     + [.init(name: "issuer", text: "the provider's name; none for Globus")],
                 responses: .pages + [.init(status: 302, type: "text/plain", schema: .text)]))
@@ -47,7 +47,7 @@ extension AccessCapability {
         registry.route(
             "loginToken", .post, "/login/token", role: nil, handler: makePageToken,
             .init(
-                .login, "Exchange a login's ticket for the page's token", body: .init(schema: ["ticket": .text]),
+                .login, "Exchange a login's ticket for the page's access token", body: .init(schema: ["ticket": .text]),
                 response: .pageSession, status: 201))
         registry.route(
             "loginKey", .post, "/login/key", role: nil, handler: makeKeyByForm,
@@ -166,7 +166,7 @@ extension AccessCapability {
         return await api.askReplicas(TicketClaim.question, claim).answers.flatMap(\.answer).first
     }
 
-    /// `POST /login/token`: exchanges the ticket of a login for the page's token. The ticket must match the browser's cookie.
+    /// `POST /login/token`: exchanges the ticket of a login for the page's access token. The ticket must match the browser's cookie.
     func makePageToken(_ call: HTTPCall) async throws(APIError) {
         try api.requireUserPage()
         let browser = cookie(call.exchange, for: .userPage)

@@ -23,7 +23,7 @@ extension AccessCapability {
         registry.route(
             "issuers", .get, "/mesh/issuers", role: .viewer, handler: listIssuers,
             .init(
-                .policy, "Which OpenID providers each site uses for which domains, and what this node accepts of them",
+                .policy, "Which OpenID providers each site uses for which domains, and which of them this node accepts",
                 response: [
                     "issuers": [
                         [

@@ -195,7 +195,7 @@ package struct TokenConfiguration: Equatable, Sendable {
 extension TokenConfiguration {
     package static func visit(_ tokens: inout [TokenConfiguration], _ table: SettingsTable) {
         let (names, digests) = (UniqueNames(), UniqueNames())
-        let table = table.comment("Who may call: tokens are known by their SHA-256 alone.").written(if: true)
+        let table = table.comment("Static tokens. This file has only their SHA-256.").written(if: true)
         table.objects("tokens", &tokens, initial: Self(name: "", role: .user, sha256: ""), atMost: 256) { token, table in
             table.text("name", &token.name) {
                 $0.string(length: 1...128, allowed: "a name in visible ASCII", where: Names.isVisible)

@@ -1,3 +1,4 @@
+import Base
 import Configuration
 import OperatingSystem
 
@@ -10,11 +11,12 @@ package struct EndUserConfiguration: Equatable, Sendable {
 
     static func visit(_ entries: inout [EndUserConfiguration], _ table: SettingsTable) {
         let keys = UniqueNames()
-        table.comment("Keys that may name end users: docs/use/clients.md.")
+        table.comment("Keys that may name end users. See \(ManualPage.clients).")
             .objects("endUsers", &entries, initial: Self(key: "", secretFile: ""), atMost: 64) { entry, table in
                 table.text("key", &entry.key) {
                     $0.string(
-                        length: 1...128, allowed: "a key's id, or the name of a token or a user", where: Names.isVisible)
+                        length: 1...128, allowed: "a key's id, or the name of a static token or a user",
+                        where: Names.isVisible)
                 }
                 table.file("secretFile", &entry.secretFile)
                 if let fields = table.reading { keys.claim(entry.key, by: fields["key"]) }

@@ -75,10 +75,10 @@ final class Callback: Sendable {
 
     var failure: TaskFailure? { state.withLock { $0.failure } }
 
-    /// Releases the waiting client because no worker has picked up the task.
+    /// Releases the waiting client because no worker has picked up the Globus task.
     func didStall() {
         state.withLock { $0.isStalled = true }
-        response.end(TransportError(.cancelled, "no worker has picked up the task"))
+        response.end(TransportError(.cancelled, "no worker has picked up the Globus task"))
     }
 
     var isStalled: Bool { state.withLock { $0.isStalled } }

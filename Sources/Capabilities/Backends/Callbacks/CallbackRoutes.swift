@@ -37,7 +37,7 @@ struct CallbackRoutes: Sendable {
             "functionAnswer", .post, "/resource_server/api/meshnode/answer/{task}", role: nil,
             handler: receiveFunctionResponse,
             .init(
-                .callbacks, "Receive a Globus task's response", text: "In the frames of MeshNode's own functions.",
+                .callbacks, "Receive a Globus task's response", text: "MeshNode's own functions send it in frames.",
                 body: .init(type: "application/octet-stream", schema: .text), response: .anything))
     }
 

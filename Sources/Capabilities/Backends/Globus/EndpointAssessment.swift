@@ -67,7 +67,7 @@ struct EndpointAssessment: Sendable {
         } else if history.isStalled, observation.reason == nil {
             observation.reason =
                 observation.state == .starting
-                ? "its job runs, and has no worker yet" : "no worker at the endpoint has picked up a task"
+                ? "its job runs, and has no worker yet" : "no worker at the endpoint has picked up a Globus task"
             observation.endsStart = endpoint == .offline
         }
         if case .online(managers: nil, _) = endpoint {

@@ -279,7 +279,7 @@ extension GlobusBackend: TaskBackend {
     }
 
     fileprivate func noWorker(at site: String, requestID: String) -> String {
-        "no worker at site \(site) is accepting tasks (\(fields(request: requestID)))"
+        "no worker at site \(site) is accepting Globus tasks (\(fields(request: requestID)))"
     }
 
     package func submit(_ order: TaskOrder, holding slot: HeldSlot?) throws(TaskRefusal) -> any SubmittedTask {

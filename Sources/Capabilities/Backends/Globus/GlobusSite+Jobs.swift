@@ -36,9 +36,9 @@ extension GlobusSite: JobEndpointClient {
         switch outcome {
         case .result(let serialized, _):
             do throws(WireError) { return try TaskResult.decode(serialized) } catch {
-                throw LaunchError("the result of its task cannot be read: \(error.message)")
+                throw LaunchError("the result of its Globus task cannot be read: \(error.message)")
             }
-        case .failed(let text, _): throw LaunchError("its task failed: \(RemoteFailure(exceptionText: text).summary)")
+        case .failed(let text, _): throw LaunchError("its Globus task failed: \(RemoteFailure(exceptionText: text).summary)")
         case .refused(let refusal): throw LaunchError("Globus Compute takes no task: \(refusal.message)")
         case .lost(let reason): throw LaunchError(reason)
         case .deadline, .released:

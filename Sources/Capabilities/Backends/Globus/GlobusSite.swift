@@ -267,31 +267,31 @@ extension ModelConfiguration {
 }
 
 extension GlobusSite {
-    /// How long a new task would wait for submission at the slowest endpoint.
+    /// How long a new Globus task would wait for submission at the slowest endpoint.
     var maxQueueSeconds: Double { service.figures.endpoints.values.map(\.queueDelaySeconds).max() ?? 0 }
 
     /// Adds the metrics of this site's Globus Compute client.
     func addMetrics(to page: inout MetricsPage) {
         let figures = service.figures
         let counters = figures.counters
-        page.counter("meshnode_globus_orders_total", "Requests sent to Globus Compute as tasks.", counters.orders)
-        page.counter("meshnode_globus_submits_total", "Submissions, each with one or more tasks.", counters.submits)
+        page.counter("meshnode_globus_orders_total", "Requests sent as Globus tasks.", counters.orders)
+        page.counter("meshnode_globus_submits_total", "Submissions, each with one or more Globus tasks.", counters.submits)
         page.counter("meshnode_globus_polls_total", "Polls for results.", counters.polls)
         page.counter("meshnode_globus_questions_total", "Status and registration requests.", counters.questions)
         page.counter("meshnode_globus_results_total", "Results fetched.", counters.results)
-        page.counter("meshnode_globus_failed_total", "Tasks that failed.", counters.failed)
-        page.counter("meshnode_globus_lost_total", "Tasks that the service lost.", counters.lost)
-        page.counter("meshnode_globus_past_deadline_total", "Tasks past their deadline.", counters.pastDeadline)
-        page.counter("meshnode_globus_resubmissions_total", "Tasks submitted a second time.", counters.resubmissions)
-        page.counter("meshnode_globus_throttled_total", "Responses with status 429.", counters.throttled)
-        page.gauge("meshnode_globus_window_used", "Requests in the last ten seconds.", figures.windowUsed)
-        page.gauge("meshnode_globus_window_allowed", "Requests allowed in ten seconds.", figures.windowLimit)
-        page.gauge("meshnode_globus_callbacks", "Tasks whose function may call back.", callbacks.count)
+        page.counter("meshnode_globus_failed_total", "Globus tasks that failed.", counters.failed)
+        page.counter("meshnode_globus_lost_total", "Globus tasks that the service lost.", counters.lost)
+        page.counter("meshnode_globus_past_deadline_total", "Globus tasks past their deadline.", counters.pastDeadline)
+        page.counter("meshnode_globus_resubmissions_total", "Globus tasks submitted a second time.", counters.resubmissions)
+        page.counter("meshnode_globus_throttled_total", "Responses of Globus Compute with status 429.", counters.throttled)
+        page.gauge("meshnode_globus_window_used", "Calls to Globus Compute in the last ten seconds.", figures.windowUsed)
+        page.gauge("meshnode_globus_window_allowed", "Calls to Globus Compute allowed in ten seconds.", figures.windowLimit)
+        page.gauge("meshnode_globus_callbacks", "Globus tasks whose function may call back.", callbacks.count)
         let rows: [(String, String, (EndpointStatistics) -> Double?)] = [
-            ("queued", "Tasks not yet submitted", { Double($0.queued) }),
-            ("outstanding", "Submitted tasks whose outcome is unknown", { Double($0.outstanding) }),
+            ("queued", "Globus tasks not yet submitted", { Double($0.queued) }),
+            ("outstanding", "Submitted Globus tasks whose outcome is unknown", { Double($0.outstanding) }),
             ("submission_wait_seconds", "Median wait for submission in the last minute", { $0.medianWaitSeconds }),
-            ("queue_delay_seconds", "How long a new task would wait for submission", { $0.queueDelaySeconds }),
+            ("queue_delay_seconds", "How long a new Globus task would wait for submission", { $0.queueDelaySeconds }),
         ]
         for (name, help, value) in rows {
             page.family(.gauge, "meshnode_globus_endpoint_\(name)", "\(help), by endpoint.") { series in

@@ -24,7 +24,7 @@ struct TaskOutcomeHandler {
                 case .first: settleFirst(value, callback)
                 }
             } catch {
-                fail(callback, 502, "globus_bad_result", "the task's result cannot be read: \(error.message)")
+                fail(callback, 502, "globus_bad_result", "the Globus task's result cannot be read: \(error.message)")
             }
         case .failed(let text, _): settleFailure(RemoteFailure(exceptionText: text), callback)
         case .released: break
@@ -32,7 +32,7 @@ struct TaskOutcomeHandler {
         case .deadline:
             // If the function never ran, the endpoint is at fault; if it ran, the request simply took too long.
             fail(
-                callback, 504, "deadline_exceeded", "the task did not end in time; it may still run at the endpoint",
+                callback, 504, "deadline_exceeded", "the Globus task did not end in time; it may still run at the endpoint",
                 isEndpointFault: !callback.hasStarted && !hasShortDeadline)
         case .refused(let refusal):
             fail(
@@ -131,9 +131,9 @@ struct TaskOutcomeHandler {
                     status: 503, code: "globus_job_failed", message: failure.summary, fault: .setup,
                     retryAfterSeconds: Int(TaskHistory.setupRetrySeconds)))
         case .workerLost, .managerLost, .notPermitted, .startFailed, .serializerRefused:
-            fail(callback, 502, "globus_task_failed", "the task failed: \(failure.summary)", isEndpointFault: true)
+            fail(callback, 502, "globus_task_failed", "the Globus task failed: \(failure.summary)", isEndpointFault: true)
         case .raised, .resultTooLarge, .other:
-            fail(callback, 502, "globus_task_failed", "the task failed: \(failure.summary)")
+            fail(callback, 502, "globus_task_failed", "the Globus task failed: \(failure.summary)")
         }
     }
 
@@ -144,7 +144,7 @@ struct TaskOutcomeHandler {
             _ = callback.response.offer(body)
             callback.response.end()
         } else {
-            callback.response.end(TransportError(.connectionLost, "the task ended before the response was complete"))
+            callback.response.end(TransportError(.connectionLost, "the Globus task ended before the response was complete"))
         }
     }
 

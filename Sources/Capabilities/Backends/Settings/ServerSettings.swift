@@ -101,7 +101,7 @@ extension BackendConfiguration {
         guard fields["path"].isPresent, let path = fields["path"].enumeration(DataPath.self) else { return }
         if kind == .globusCompute, path != .globusCloud {
             fields["path"].fail(
-                "found \(fields["path"].found), but every task goes through Globus Compute; allowed: \"globusCloud\"")
+                "found \(fields["path"].found), but every request goes through Globus Compute; allowed: \"globusCloud\"")
         }
     }
 

@@ -188,7 +188,7 @@ struct BatchInput {
         if let route, route != request.route {
             throw BatchFault(
                 "mismatched_url", parameter: "url",
-                "this line's `url` is \(request.route.path), and the batch is for \(route.path): all lines must use the same endpoint"
+                "this line's `url` is \(request.route.path), and the batch is for \(route.path): all lines must use the same route"
             )
         }
         if let model = models.first, !models.contains(request.model) {
@@ -218,8 +218,7 @@ struct BatchLine {
     /// The model name as given in the body.
     let model: String
 
-    /// The routes that batches support.
-    static let routes: [InferenceRoute] = [.chat, .completions, .embeddings, .responses, .rerank, .score, .messages, .tasks]
+    static let routes = InferenceRoute.forBatches
     static let routeList = routes.map(\.path.description).joined(separator: ", ")
     static let maxCustomIDBytes = 512
     static let notAnObject = "this line does not begin with `{`: each line must be one request as a JSON object"

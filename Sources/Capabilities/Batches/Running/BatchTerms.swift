@@ -19,7 +19,7 @@ extension BatchJob {
         let caller = Caller(user: user, role: creator.role, key: creator.key, token: creator.token)
         try api.checkBlocks(caller)
         var terms = RequestTerms(caller, try RequestConditions(fields: manifest.terms.fields))
-        if let site = state.tiedSite { try terms.tie(to: site, because: "the batch is tied to the site \(site)") }
+        if let site = state.tiedSite { try terms.tie(to: site, because: "the batch can run only at the site \(site)") }
         return terms
     }
 

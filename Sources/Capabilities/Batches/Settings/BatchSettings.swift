@@ -1,3 +1,4 @@
+import Base
 import Configuration
 
 /// The settings of the capability `Batches`.
@@ -41,7 +42,7 @@ package struct BatchConfiguration: Equatable, Sendable {
 
 extension BatchConfiguration: ConfigurationSection {
     package static var initial: Self { Self() }
-    package static let comment = "Files that users upload, and their batches: docs/use/batches.md."
+    package static let comment = "Files that users upload, and their batches. See \(ManualPage.batches)."
 
     package mutating func visit(_ table: SettingsTable) {
         let terabytes = 1_099_511_627_776

@@ -111,8 +111,8 @@ extension BatchesCapability {
                 text: "A column's `name` is what a prompt writes in braces. `bytes` is the size of all its cells. "
                     + "`notes` say how the file was read. "
                     + "Each of `questions` is a guess: set its `field` in `table` to the `value` of a choice. "
-                    + "A batch needs that for those that are `required`. "
-                    + "With `table.model`, `plan` counts the rows that the prompt would ask, and has the numbers of some. "
+                    + "A batch cannot start until you answer the questions that are `required`. "
+                    + "With `table.model`, `plan` counts the rows that the prompt would ask, and lists some of their row numbers. "
                     + "`input_file_id` may be the id of a table's batch.",
                 body: .init(
                     schema: ["input_file_id": .text, "table": .optional(.object(Schema.tablePreview))],

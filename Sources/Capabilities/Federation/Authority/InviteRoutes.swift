@@ -13,7 +13,7 @@ extension FederationCapability {
         registry.route(
             "invites", .post, "/mesh/federation/invites", role: .operate, handler: inviteSite,
             .init(
-                .federation, "Invite a site", text: "The invitation's token is returned in this response only.",
+                .federation, "Invite a site", text: "Only this response contains the invitation.",
                 body: .init(schema: .invitation, example: #"{"site":"site-c","nodes":2,"domains":["example.org"]}"#),
                 response: [
                     "token": .text, "site": .text, "nodes": .integer, "domains": [.text], "expiresAt": .time,

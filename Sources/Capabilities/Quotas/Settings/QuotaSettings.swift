@@ -1,3 +1,4 @@
+import Base
 import Configuration
 import Gossip
 import Selection
@@ -9,7 +10,7 @@ package struct QuotaSettings: CapabilitySettings {
     package init() {}
 
     package mutating func visit(_ table: SettingsTable, node: NodeConfiguration) {
-        QuotaRule.visit(&quotas, table.comment("Limits on use: docs/rules/usage.md."), projects: node.projects)
+        QuotaRule.visit(&quotas, table.comment("Limits on use. See \(ManualPage.usage)."), projects: node.projects)
     }
 
     package mutating func reload(from next: Self) { quotas = next.quotas }

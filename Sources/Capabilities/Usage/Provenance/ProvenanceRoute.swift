@@ -11,7 +11,8 @@ extension UsageCapability {
             "provenance", .get, "/v1/provenance/{id}", role: .user, handler: showProvenance,
             .init(
                 .storedData, "A signed record of which site answered a request, and what it claimed to run",
-                text: "By its `X-Request-Id`. `meshnode verify` checks it without a network.", response: .anything))
+                text: "`{id}` is the request's `X-Request-Id`. `meshnode verify` checks it without a network.",
+                response: .anything))
     }
 
     /// `GET /v1/provenance/ID`: the serving node's signed record of a request. Available to the requester and to operators.

@@ -18,14 +18,14 @@ extension UsageCapability {
         registry.route(
             "receipt", .get, "/mesh/receipts/{id}", role: .viewer, handler: showReceipt,
             .init(
-                .mesh, "Get a full receipt", text: "By its own id, or by the `X-Request-Id` of its request.",
+                .mesh, "Get a full receipt", text: "`{id}` is the receipt's id, or the `X-Request-Id` of its request.",
                 response: .named("Receipt")))
         registry.route(
             "request", .get, "/mesh/requests/{id}", role: .viewer, handler: showRequest,
             .init(
                 .mesh, "Each involved node's record of a request",
                 text:
-                    "By its `X-Request-Id`, at its entry node or a node that ran it, which queries the others. `problem`: why one "
+                    "`{id}` is its `X-Request-Id`. Ask its entry node or a node that ran it, which queries the others. `problem`: why one "
                     + "returned no record. `refusal`: why the request was rejected before routing.",
                 response: .requestParts))
     }

@@ -1,3 +1,4 @@
+import Base
 import Configuration
 
 /// The settings of the capability `Usage`.
@@ -49,7 +50,7 @@ package struct AccountConfiguration: Equatable, Sendable {
 
 extension AccountConfiguration: ConfigurationSection {
     package static var initial: Self { Self() }
-    package static let comment = "How much is kept of what was used: docs/rules/usage.md."
+    package static let comment = "How long records of usage are kept. See \(ManualPage.usage)."
 
     package mutating func visit(_ table: SettingsTable) {
         table.integer("requestCount", &requestCount, in: 0...100_000_000)
@@ -80,7 +81,7 @@ package struct ReceiptConfiguration: Equatable, Sendable {
 extension ReceiptConfiguration: ConfigurationSection {
     package static var initial: Self { Self() }
     package static let comment =
-        "How many receipts of routing are remembered, and kept on disk: docs/operate/troubleshooting.md."
+        "How many receipts are kept in memory and on disk. See \(ManualPage.troubleshooting)."
 
     package mutating func visit(_ table: SettingsTable) {
         table.integer("recentCount", &recentCount, in: 16...10_000)
@@ -116,7 +117,7 @@ package struct TracingConfiguration: Equatable, Sendable {
 
 extension TracingConfiguration: ConfigurationSection {
     package static var initial: Self { Self(endpoint: "") }
-    package static let comment = "Where traces of requests go (OTLP): docs/monitoring.md."
+    package static let comment = "Where traces of requests go (OTLP). See \(ManualPage.monitoring)."
 
     package mutating func visit(_ table: SettingsTable) {
         table.text("endpoint", &endpoint) { $0.webAddress() }

@@ -1,3 +1,4 @@
+import Base
 import Configuration
 
 /// The settings of the capability `UserPage`.
@@ -32,7 +33,7 @@ package struct PageConfiguration: Equatable, Sendable {
 
 extension PageConfiguration: ConfigurationSection {
     package static var initial: Self { Self() }
-    package static let comment = "The page that users get at this node's address: docs/operate/operators.md."
+    package static let comment = "The page that users get at this node's address. See \(ManualPage.operators)."
 
     package mutating func visit(_ table: SettingsTable) {
         table.boolean("enabled", &isEnabled)

@@ -202,7 +202,8 @@ package struct CallerCredential: Sendable {
             }
             throw CommandFailure(
                 exitCode: 2,
-                message: "no token: run meshnode login, or put one into MESHNODE_TOKEN or a file named by --token-file")
+                message:
+                    "no token: run meshnode login, or put an API key into MESHNODE_KEY and give --node, or use --token-file")
         }
         let issued = try LoginTokenProvider(store: store).token(node: node, federation: nil)
         if let warning = issued.warning { Output.note(warning) }

@@ -72,7 +72,9 @@ package struct NodeDiscovery: Decodable, Equatable, Sendable {
         else {
             throw CommandFailure(
                 exitCode: 1,
-                message: "\(node) has no login: ask its operator for a token, and put that into MESHNODE_TOKEN")
+                message:
+                    "\(node) has no login: ask its operator for an API key, put it into MESHNODE_KEY, and give commands --node. "
+                    + "If you are logged in elsewhere, put it into MESHNODE_TOKEN instead")
         }
         guard let address = WebAddress(server), address.isOrigin, address.scheme == "https" || address.isLoopback
         else {

@@ -147,7 +147,7 @@ package enum JobsCommand {
         let listing = try decode(Listing.self, body)
         let (models, sharedJobs) = (listing.models, listing.sharedJobs ?? [])
         guard !models.isEmpty || !sharedJobs.isEmpty else {
-            return Output.write("no model of this node runs as jobs: see docs/serve/jobs.md\n")
+            return Output.write("no model of this node runs as jobs: see \(ManualPage.jobs)\n")
         }
         var table = Table(["MODEL", "JOB", "STATE", "HOSTS", "REQUESTS", "TIME", "NODE-HOURS", "GPU-HOURS", "WHY"])
         for shared in sharedJobs {

@@ -84,12 +84,6 @@ package enum LogLevelCommand {
         let client = try NodeClient(invocation)
         let body: [UInt8]
         if let level = invocation.positional(CommandSpecification.logLevel) {
-            let levels = LogConfiguration.Level.allCases.map(\.rawValue)
-            guard levels.contains(level) else {
-                throw CommandFailure(
-                    exitCode: 2,
-                    message: "log-level: found \(Quoting.excerpt(level)); allowed: \(levels.joined(separator: ", "))")
-            }
             body = try client.get("/mesh/log-level", method: "POST", json: Array(#"{"level":"\#(level)"}"#.utf8))
         } else {
             body = try client.get("/mesh/log-level")

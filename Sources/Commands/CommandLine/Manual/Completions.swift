@@ -41,10 +41,7 @@ enum Completion: Equatable, Sendable {
 }
 
 extension OptionSpecification {
-    var completion: Completion {
-        if case .choice(let words) = value { return .words(words) }
-        return Completion(placeholder: placeholder)
-    }
+    var completion: Completion { choices.isEmpty ? Completion(placeholder: placeholder) : .words(choices) }
 }
 
 extension PositionalSpecification {

@@ -14,23 +14,23 @@ package enum ManualCommand {
             }
             return try write(to: directory)
         }
-        guard let name else { return Output.write(ManualPage.overview.text) }
+        guard let name else { return Output.write(ManPage.overview.text) }
         guard let command = CommandSpecification.all.first(where: { $0.name.rawValue == name }) else {
             let suggestion = Suggestions.question(name, among: CommandName.allCases.map(\.rawValue), quote: "")
             throw CommandFailure(exitCode: 2, message: "manual: there is no command \(Quoting.excerpt(name))\(suggestion)")
         }
-        Output.write(ManualPage.page(command).text)
+        Output.write(ManPage.page(command).text)
     }
 
     private static func write(to directory: String) throws(CommandFailure) {
-        for page in ManualPage.all {
+        for page in ManPage.all {
             let path = "\(directory)/\(page.name).1"
             guard let file = fopen(path, "we") else { throw failure(path) }
             let bytes = Array(page.text.utf8)
             let isWritten = fwrite(bytes, 1, bytes.count, file) == bytes.count
             guard fclose(file) == 0, isWritten else { throw failure(path) }
         }
-        Output.write("\(ManualPage.all.count) pages are in \(Quoting.cut(directory, scalars: 300))\n")
+        Output.write("\(ManPage.all.count) pages are in \(Quoting.cut(directory, scalars: 300))\n")
     }
 
     private static func failure(_ path: String) -> CommandFailure {
@@ -41,14 +41,14 @@ package enum ManualCommand {
 }
 
 /// A section 1 manual page in man(7) format, generated from the command table.
-struct ManualPage {
+struct ManPage {
     /// The page name without its section, such as `meshnode-status`.
     let name: String
     let text: String
 
     private static let program = "meshnode"
 
-    static var all: [ManualPage] { [overview] + CommandSpecification.all.map(page) }
+    static var all: [ManPage] { [overview] + CommandSpecification.all.map(page) }
 
     private init(_ name: String, _ summary: String, _ body: String) {
         self.name = name
@@ -63,7 +63,7 @@ struct ManualPage {
 
     // MARK: The program
 
-    static var overview: ManualPage {
+    static var overview: ManPage {
         var body = """
             .SH SYNOPSIS
             .B meshnode
@@ -74,6 +74,8 @@ struct ManualPage {
             .PP
             Each command has a page of its own, such as
             .BR meshnode\\-status (1).
+            .B meshnode \\-\\-help
+            says where the manual is.
             .SH COMMANDS
 
             """
@@ -85,14 +87,14 @@ struct ManualPage {
                 .SH FILES
                 .TP
                 .I ~/.config/meshnode/tokens.json
-                The tokens that
+                The login tokens that
                 .B meshnode login
                 stores. Readable only by its owner.
                 .SH SEE ALSO
 
                 """
         body += ".BR meshnode\\-status (1),\n.BR meshnode\\-doctor (1),\n.BR meshnode\\-serve (1)\n"
-        return ManualPage(program, "one mesh of many sites' inference servers", body)
+        return ManPage(program, "one mesh of many sites' inference servers", body)
     }
 
     private static let exitStatus = """
@@ -111,7 +113,8 @@ struct ManualPage {
 
     private static var environment: String {
         let variables = [
-            ("MESHNODE_TOKEN", "the caller's token, used unless --token-file is given"),
+            ("MESHNODE_KEY", "your API key, for clients. Commands use it if you give --node and are not logged in"),
+            ("MESHNODE_TOKEN", "an API key or a static token that commands use even if you are logged in"),
             ("MESHNODE_CA", "roots for the servers that commands call, in PEM, instead of the system's"),
             ("MESHNODE_FIPS", "required: use a FIPS provider for all cryptography, or fail"),
             ("MESHNODE_PASSPHRASE", "the passphrase of a federation's root key"),
@@ -123,7 +126,7 @@ struct ManualPage {
 
     // MARK: A command
 
-    static func page(_ command: CommandSpecification) -> ManualPage {
+    static func page(_ command: CommandSpecification) -> ManPage {
         let options = command.options + [.help]
         var body = ".SH SYNOPSIS\n.B meshnode\n\(escaped(HelpText.usage(command)))\n[\\fIOPTIONS\\fR]\n"
         if !command.discussion.isEmpty {
@@ -132,11 +135,12 @@ struct ManualPage {
         }
         if !command.positionals.isEmpty {
             body +=
-                ".SH ARGUMENTS\n" + command.positionals.map { tagged("\\fI\(escaped($0.name))\\fR", $0.summary) }.joined()
+                ".SH ARGUMENTS\n"
+                + command.positionals.map { tagged("\\fI\(escaped($0.name))\\fR", HelpText.summary($0)) }.joined()
         }
         body += ".SH OPTIONS\n" + options.map { tagged(bold(HelpText.form($0)), HelpText.summary($0)) }.joined()
         body += ".SH SEE ALSO\n.BR meshnode (1)\n"
-        return ManualPage("\(program)-\(command.name.words.joined(separator: "-"))", command.summary, body)
+        return ManPage("\(program)-\(command.name.words.joined(separator: "-"))", command.summary, body)
     }
 
     // MARK: Formatting

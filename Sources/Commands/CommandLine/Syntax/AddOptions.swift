@@ -1,11 +1,12 @@
+import Base
 import OperatingSystem
 
 /// The arguments of `meshnode add` that all its forms have, and those of `meshnode remove`.
 package enum AddOptions {
     package static let source = PositionalSpecification(
-        name: "SOURCE", summary: "a service's URL, a model's name on Hugging Face, or its folder")
+        name: "SOURCE", summary: "a service's URL, a model's name on Hugging Face, or a model's folder")
     package static let removed = PositionalSpecification(
-        name: "NAME", summary: "a model, a service's URL, a group or a shared job")
+        name: "NAME", summary: "a model, a service's URL, a model group or a shared job")
 
     package static let config = OptionSpecification(
         name: "--config", value: .text, placeholder: "FILE", summary: "the node's configuration (default: this machine's)")
@@ -16,23 +17,25 @@ package enum AddOptions {
         name: "--replace", value: .flag, summary: "replace the entry that has this name")
     package static let offer = OptionSpecification(
         name: "--offer", value: .choice(["me", "site", "federation"]), placeholder: "WHOM",
-        summary: "who may use it (default: me with a key, otherwise federation)")
+        summary: "who may use the model (default: me for a service with a key, otherwise federation)")
     package static let user = OptionSpecification(
-        name: "--user", value: .text, placeholder: "NAME", summary: "only you and this person may; repeatable", isList: true)
+        name: "--user", value: .text, placeholder: "NAME", summary: "let only you and this person use the model; repeatable",
+        isList: true)
     package static let removeInUse = OptionSpecification(
-        name: "--force", value: .flag, summary: "also if it has requests or unfinished batches")
+        name: "--force", value: .flag, summary: "remove it even if it has requests or unfinished batches")
 
     /// The options that apply whatever is added.
     package static let common = [config, dryRun, name, replace, offer, user]
 
     static let specification = CommandSpecification(
         name: .add, summary: "offer a service's models, or run a model as jobs",
-        discussion: "Writes an entry into the node's file, checks it, and reloads the node. See docs/serve/add.md.",
+        discussion: "Writes an entry into the node's file, checks it, and reloads the node. See \(ManualPage.add).",
         positionals: [source], options: common + ServiceOptions.all + JobOptions.all)
 
     static let removal = CommandSpecification(
         name: .remove, summary: "stop offering a model or a service",
-        discussion: "Removes its entry and its stored key, and reloads the node. Its jobs end after their last request.",
+        discussion:
+            "Removes the entry from the node's file, deletes its stored key, and reloads the node. The model's jobs end after their last request.",
         positionals: [removed], options: [config, dryRun, removeInUse])
 }
 

@@ -39,11 +39,18 @@ struct CommandGroup {
 
     static let all = [
         CommandGroup(
+            title: "Share your own models",
+            rows: [
+                Row([.share, .shareStop, .hostname], "start here: run a node on a workstation or a login node"),
+                Row([.add, .remove], "offer a service's models, or run a model as jobs"),
+                Row([.usersAdd, .usersLink, .usersList, .usersRemove], "let people in, with a login link or an API key"),
+            ]),
+        CommandGroup(
             title: usersTitle,
             rows: [
                 Row(
                     [.login, .logout, .token, .keysCreate, .keysList, .keysExtend, .keysRevoke],
-                    "log in, and get a token or an API key"),
+                    "log in, and get a login token or an API key"),
                 Row(
                     [.models, .setup, .connect, .connectStatus, .connectStop],
                     "list the models, and point your tools at them"),
@@ -52,7 +59,7 @@ struct CommandGroup {
                         .batchSubmit, .batchStatus, .batchList, .batchWatch, .batchCancel, .batchFetch, .batchRetry,
                         .batchAsk, .batchDelete, .batchExport, .batchImport,
                     ],
-                    "run a table or many requests wherever there is room"),
+                    "run a table or many requests on spare capacity"),
                 Row([.provenance, .verify], "show which site answered, and what it claimed to run"),
             ]),
         CommandGroup(
@@ -60,18 +67,15 @@ struct CommandGroup {
             rows: [
                 Row([.serve, .reload, .check, .doctor, .logLevel], "run it, check its configuration, find its problems"),
                 Row(
-                    [.add, .remove, .jobs, .jobsLog, .jobsCancel, .jobsAttach, .globusSetup, .globusRegister, .globusCheck],
-                    "offer models of services, jobs or Globus Compute"),
+                    [.jobs, .jobsLog, .jobsCancel, .jobsAttach, .globusSetup, .globusRegister, .globusCheck],
+                    "manage its jobs, and set up Globus Compute"),
                 Row([.drain, .undrain, .pin, .stop, .probe], "take it out of service; keep, stop or test a model"),
-                Row([.block, .unblock, .blocks, .isolate, .issuers], "decide whom it trusts and whom it shuts out"),
-                Row([.backup, .restore, .purge, .auditList, .auditVerify], "look after its stored data and its audit log"),
+                Row([.block, .unblock, .blocks, .isolate, .issuers], "block users or sites; list identity providers"),
+                Row([.backup, .restore, .purge, .auditList, .auditVerify], "manage its stored data and its audit log"),
             ]),
         CommandGroup(
             title: "Run a federation",
             rows: [
-                Row(
-                    [.share, .shareStop, .hostname, .usersAdd, .usersLink, .usersList, .usersRemove],
-                    "share one machine's models, and let people in"),
                 Row([.federationCreate, .federationJoin, .federationLeave], "start, join or leave a federation"),
                 Row([.federationInvite, .federationInvites, .federationSign], "admit sites"),
                 Row([.federationMembers, .federationReach, .federationRevoke], "list, contact and remove members"),
@@ -80,17 +84,17 @@ struct CommandGroup {
         CommandGroup(
             title: "Look at the mesh",
             rows: [
-                Row([.status, .top, .peers], "problems, load and connections now"),
-                Row([.events, .history], "what has changed"),
-                Row([.route, .why, .receipts], "where requests go, and why"),
-                Row([.usage, .usageReport, .usageSites, .usageDisputes, .usageStatements], "who used how much"),
+                Row([.status, .top, .peers], "show current problems, load and connections"),
+                Row([.events, .history], "show what has changed"),
+                Row([.route, .why, .receipts], "show where requests go, and why"),
+                Row([.usage, .usageReport, .usageSites, .usageDisputes, .usageStatements], "show who used how much"),
             ]),
         CommandGroup(
             title: "Try it out",
             rows: [
                 Row([.demo, .up], "run a federation on this machine"),
                 Row([.simulate, .emulateInference, .emulateGlobus], "run scenarios, or stand-ins for servers and Globus"),
-                Row([.manual, .completions], "manual pages, and completions for your shell"),
+                Row([.manual, .completions], "print man pages, and completions for your shell"),
             ]),
     ]
 }

@@ -174,7 +174,9 @@ extension CommandLineParser {
                 throw failure("found \(Quoting.excerpt(argument)) too many; allowed: \(allowed)")
             }
             let positional = specification.positionals[invocation.positionals.count]
-            guard !argument.isEmpty else { throw failure("\(positional.name) is empty; allowed: \(positional.summary)") }
+            guard !argument.isEmpty || !positional.choices.isEmpty else {
+                throw failure("\(positional.name) is empty; allowed: \(positional.summary)")
+            }
             guard positional.choices.isEmpty || positional.choices.contains(argument) else {
                 let allowed = positional.choices.joined(separator: ", ")
                 throw failure("\(positional.name): found \(Quoting.excerpt(argument)); allowed: \(allowed)")
@@ -187,7 +189,7 @@ extension CommandLineParser {
             let required = specification.positionals.count - (specification.lastIsOptional ? 1 : 0)
             if invocation.positionals.count < required {
                 let missing = specification.positionals[invocation.positionals.count]
-                throw failure("\(missing.name) is missing: \(missing.summary)")
+                throw failure("\(missing.name) is missing: \(HelpText.summary(missing))")
             }
             for option in specification.options where invocation.values[option.name] == nil {
                 let value = defaults(option, invocation) ?? option.fallback

@@ -34,7 +34,7 @@ extension OptionSpecification {
     package static let caCertificate = OptionSpecification(
         name: "--ca-cert", value: .text, placeholder: "FILE", summary: "use this existing root certificate")
     package static let caKey = OptionSpecification(
-        name: "--ca-key", value: .text, placeholder: "FILE", summary: "the key of --ca-cert (or --key-uri)")
+        name: "--ca-key", value: .text, placeholder: "FILE", summary: "the key of --ca-cert, unless you give --key-uri")
     package static let requestOut = OptionSpecification(
         name: "--csr-out", value: .text, placeholder: "FILE",
         summary: "write a certificate request, to be signed manually")
@@ -56,9 +56,10 @@ extension OptionSpecification {
         name: "--node-directory", value: .text, placeholder: "DIR", summary: "the node's folder (default: ./SITE)")
     package static let joinDirectory = OptionSpecification(
         name: "--directory", value: .text, placeholder: "DIR",
-        summary: "the node's folder (default: that of share, or ./SITE)")
+        summary: "the node's folder (default: the folder of meshnode share, or ./SITE)")
     package static let offerModels = OptionSpecification(
-        name: "--offer-models", value: .flag, summary: "for a node in use: let other sites' users use its models")
+        name: "--offer-models", value: .flag,
+        summary: "for a node that already serves models: offer them to other sites' users")
     package static let vouchedDomain = OptionSpecification(
         name: "--domain", value: .text, placeholder: "DOMAIN",
         summary: "an identity provider domain whose users the site may vouch for; repeatable", isList: true)
@@ -73,14 +74,15 @@ extension OptionSpecification {
     package static let leavingDirectory = OptionSpecification(
         name: "--directory", value: .text, placeholder: "DIR", summary: "the node's folder, as for join")
     package static let leaveMembers = OptionSpecification(
-        name: "--force", value: .flag, summary: "also as the last authority of other members")
+        name: "--force", value: .flag, summary: "leave even if no other node can renew the remaining members' certificates")
     package static let inviteAddress = OptionSpecification(
         name: "--address", value: .hostAndPort, placeholder: "HOST:PORT",
         summary: "where the facility reaches this node's mesh port (default: as it is advertised)")
     package static let pin = OptionSpecification(
         name: "--pin", value: .text, placeholder: "HEX", summary: "with --cert-in: SHA-256 of the federation's root")
     package static let seedNode = OptionSpecification(
-        name: "--seed", value: .hostAndPort, placeholder: "HOST:PORT", summary: "a seed node to join through; repeatable",
+        name: "--seed", value: .hostAndPort, placeholder: "HOST:PORT",
+        summary: "a node through which the new node finds the mesh; repeatable",
         isList: true)
     package static let out = OptionSpecification(
         name: "--out", value: .text, placeholder: "FILE", summary: "write it here (default: standard output)")
@@ -99,7 +101,7 @@ extension OptionSpecification {
         summary: "an inference server; repeatable (default: those found on this machine)", isList: true)
     package static let carrier = OptionSpecification(
         name: "--carrier", value: .hostAndPort, placeholder: "HOST:PORT",
-        summary: "a relay, for a node that cannot accept connections; repeatable", isList: true)
+        summary: "a node that relays connections to this one, if it cannot accept any; repeatable", isList: true)
     package static let systemd = OptionSpecification(
         name: "--systemd", value: .flag, summary: "write a systemd unit beside the configuration")
     static let nodeSetupOptions: [OptionSpecification] = [

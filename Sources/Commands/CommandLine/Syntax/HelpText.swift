@@ -1,3 +1,6 @@
+import Glibc
+import OperatingSystem
+
 /// Help texts, generated from the command table.
 enum HelpText {
     /// What `meshnode --help` shows.
@@ -15,7 +18,19 @@ enum HelpText {
             meshnode help --all      lists every command
             meshnode --version       shows the version
 
+            \(manualLocation(forExecutable: ChildProcess.executablePath))
+
             """
+    }
+
+    /// Says where the manual is. An installation has the program in `PREFIX/bin`, and the manual in `PREFIX/share/doc/meshnode`.
+    ///
+    /// - Parameter path: absolute, and without symbolic links.
+    static func manualLocation(forExecutable path: String) -> String {
+        let prefix = path.split(separator: "/").dropLast(2).map { "/\($0)" }.joined()
+        let folder = prefix + "/share/doc/meshnode"
+        guard access(folder, F_OK) == 0 else { return "The manual is the folder docs of MeshNode's source." }
+        return "The manual is in \(folder). Start with README.md."
     }
 
     /// What `meshnode help --all` shows.
@@ -38,7 +53,7 @@ enum HelpText {
         text += wrap("Usage: meshnode \(usage(command))\(command.options.isEmpty ? "" : " [OPTIONS]")") + "\n"
         if !command.discussion.isEmpty { text += "\n\(wrap(command.discussion))\n" }
         if !command.positionals.isEmpty {
-            text += "\nArguments:\n\(table(command.positionals.map { ($0.name, $0.summary) }))\n"
+            text += "\nArguments:\n\(table(command.positionals.map { ($0.name, summary($0)) }))\n"
         }
         let subcommands = subcommands(of: command.name.rawValue)
         if !subcommands.isEmpty { text += "\nCommands:\n\(table(subcommands))\n" }
@@ -64,7 +79,17 @@ enum HelpText {
         return option.placeholder.isEmpty ? names : "\(names) \(option.placeholder)"
     }
 
-    static func summary(_ option: OptionSpecification) -> String {
+    static func summary(_ positional: PositionalSpecification) -> String {
+        positional.summary + listing(positional.choices)
+    }
+
+    static func summary(_ option: OptionSpecification) -> String { meaning(option) + listing(option.choices) }
+
+    private static func listing(_ choices: [String]) -> String {
+        choices.isEmpty ? "" : "; values: \(choices.joined(separator: ", "))"
+    }
+
+    private static func meaning(_ option: OptionSpecification) -> String {
         if option == .config { return "\(option.summary) (required, unless share has set up a node)" }
         if option.isRequired { return "\(option.summary) (required)" }
         return option.fallback.map { "\(option.summary) (default: \($0))" } ?? option.summary

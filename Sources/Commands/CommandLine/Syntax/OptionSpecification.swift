@@ -1,3 +1,4 @@
+import APITypes
 import Configuration
 import Selection
 import Storage
@@ -47,6 +48,13 @@ package struct OptionSpecification: Hashable, Sendable {
     var short: String?
     /// Whether its value is options of another program, and so may begin with dashes.
     var takesOptions = false
+    /// The fixed values of an option that the command or the node checks, and not the parser.
+    var uncheckedChoices: [String] = []
+
+    /// The values that help lists and shells complete. Empty unless the set is fixed.
+    var choices: [String] {
+        if case .choice(let words) = value { words } else { uncheckedChoices }
+    }
 }
 
 extension OptionSpecification {
@@ -60,13 +68,14 @@ extension OptionSpecification {
     package static let historyModel = OptionSpecification(
         name: "--model", value: .text, placeholder: "M", summary: "only this model")
     package static let background = OptionSpecification(
-        name: "--background", value: .flag, summary: "run as a systemd user service, or else detached")
+        name: "--background", value: .flag,
+        summary: "run as a systemd user service, or without systemd as a detached process")
     package static let restart = OptionSpecification(name: "--restart", value: .flag, summary: "restart a node that dies")
     package static let state = OptionSpecification(
         name: "--state", value: .text, placeholder: "DIR",
         summary: "keep keys, configurations and logs here (default: a temporary directory)")
     package static let readyFile = OptionSpecification(
-        name: "--ready-file", value: .text, placeholder: "FILE", summary: "written atomically once everything is ready")
+        name: "--ready-file", value: .text, placeholder: "FILE", summary: "write this file once everything is ready")
     package static let config = OptionSpecification(
         name: "--config", value: .text, placeholder: "FILE", summary: "the node's configuration", isRequired: true)
     package static let defaultNode = "http://127.0.0.1:8101"
@@ -75,7 +84,11 @@ extension OptionSpecification {
         summary: "the node (default: from your login, or \(defaultNode))")
     package static let tokenFile = OptionSpecification(
         name: "--token-file", value: .text, placeholder: "FILE",
-        summary: "a file with the token (default: MESHNODE_TOKEN, or your login)")
+        summary: "a file with an API key or a static token. Without it, the command uses MESHNODE_TOKEN, your login, or "
+            + "this machine's operator.token. If there is none of these, it sends MESHNODE_KEY to the node of --node")
+    static let connectTokenFile = OptionSpecification(
+        name: tokenFile.name, value: .text, placeholder: "FILE",
+        summary: "a file with an API key or a static token (default: MESHNODE_TOKEN, or your login)")
 
     // MARK: Simulations
 
@@ -84,10 +97,10 @@ extension OptionSpecification {
         summary: "the random seed (default: a new one each run, which is printed)")
     package static let simulationSeeds = OptionSpecification(
         name: "--seeds", value: .range, placeholder: "A..B",
-        summary: "run seeds A to B on all cores; the first failure is minimized")
+        summary: "run seeds A to B on all cores, and shorten the first scenario that fails")
     package static let recordedRequests = OptionSpecification(
         name: "--requests", value: .text, placeholder: "FILE",
-        summary: "for studies of scaling: take sizes and gaps from this CSV of times, input and output tokens")
+        summary: "for studies of scaling: a CSV with real requests' times, input tokens and output tokens")
     package static let trace = OptionSpecification(
         name: "--trace", value: .flag, summary: "print each event as a line of JSON")
 
@@ -99,25 +112,26 @@ extension OptionSpecification {
     package static let force = OptionSpecification(
         name: "--force", value: .flag, summary: "do it again, even if it is not needed yet")
     package static let loginIssuer = OptionSpecification(
-        name: "--issuer", value: .text, placeholder: "NAME", summary: "the OpenID provider, by name or URL; or globus")
+        name: "--issuer", value: .text, placeholder: "NAME", summary: "an OpenID provider's name or URL, or globus")
     package static let device = OptionSpecification(
         name: "--device", value: .flag, summary: "confirm a code on another device (OpenID providers)")
     package static let noBrowser = OptionSpecification(
         name: "--no-browser", value: .flag, summary: "do not open a browser")
     package static let local = OptionSpecification(
-        name: "--local", value: .flag, summary: "the browser runs on this machine: no code to paste")
+        name: "--local", value: .flag, summary: "use a browser on this machine, so that you need not paste a code")
     package static let days = OptionSpecification(
         name: "--days", value: .integer(1...3650), placeholder: "N",
         summary: "the key's lifetime (default: the maximum allowed)")
     package static let keyModel = OptionSpecification(
-        name: "--model", value: .text, placeholder: "ID", summary: "for this model only; repeatable", isList: true)
+        name: "--model", value: .text, placeholder: "ID", summary: "allow only this model; repeatable", isList: true)
     package static let project = OptionSpecification(
-        name: "--project", value: .text, placeholder: "NAME", summary: "the project that its usage is charged to")
+        name: "--project", value: .text, placeholder: "NAME", summary: "the project that usage is charged to")
     package static let tokensPerDay = OptionSpecification(
         name: "--tokens-per-day", value: .integer(1...1_000_000_000_000), placeholder: "N",
-        summary: "its daily token limit")
+        summary: "the key's limit of tokens per day")
     package static let network = OptionSpecification(
-        name: "--network", value: .network, placeholder: "CIDR", summary: "from this network only; repeatable",
+        name: "--network", value: .network, placeholder: "CIDR",
+        summary: "allow requests only from this network; repeatable",
         isList: true)
     package static let clientModel = OptionSpecification(
         name: "--model", value: .text, placeholder: "MODEL",
@@ -125,7 +139,7 @@ extension OptionSpecification {
         isRequired: true)
     package static let embeddingModel = OptionSpecification(
         name: "--embedding-model", value: .text, placeholder: "MODEL",
-        summary: "for open-webui's documents (default: one at the model's site)")
+        summary: "the model with which Open WebUI embeds documents (default: one at the model's site)")
     package static let show = OptionSpecification(
         name: "--print", value: .flag, summary: "only show what would be written; create no key")
     package static let all = OptionSpecification(
@@ -135,7 +149,8 @@ extension OptionSpecification {
 
     package static let batchEndpoint = OptionSpecification(
         name: "--endpoint", value: .text, placeholder: "PATH",
-        summary: "the API path for all lines (default: the first line's url)")
+        summary: "the route for all lines (default: the first line's url)",
+        uncheckedChoices: InferenceRoute.forBatches.map(\.path.description))
     package static let batchMetadata = OptionSpecification(
         name: "--metadata", value: .text, placeholder: "KEY=VALUE", summary: "metadata to attach to the batch; repeatable",
         isList: true)
@@ -166,7 +181,8 @@ extension OptionSpecification {
     package static let stateConfig = OptionSpecification(
         name: "--config", value: .text, placeholder: "FILE", summary: "the node's configuration")
     package static let stateDirectory = OptionSpecification(
-        name: "--state", value: .text, placeholder: "DIR", summary: "its state directory, if there is no configuration")
+        name: "--state", value: .text, placeholder: "DIR",
+        summary: "the node's state directory, if there is no configuration")
 
     // MARK: Options of operator commands that act on one node
 
@@ -182,20 +198,20 @@ extension OptionSpecification {
         name: "--withdraw", value: .text, placeholder: "ID", summary: "withdraw this invitation")
     package static let attachScript = OptionSpecification(
         name: "--out", value: .text, placeholder: "FILE", summary: "where to write the script", fallback: "attach.sh")
-    package static let off = OptionSpecification(name: "--off", value: .flag, summary: "turn it off")
+    package static let off = OptionSpecification(name: "--off", value: .flag, summary: "undo the command")
     package static let limit = OptionSpecification(
         name: "--limit", value: .integer(1...1000), placeholder: "N", summary: "maximum number of entries", fallback: "100")
     package static let after = OptionSpecification(
         name: "--after", value: .integer(0...Int.max), placeholder: "N", summary: "only entries after this one, in order")
     package static let witness = OptionSpecification(
         name: "--witness", value: .nodeAddress, placeholder: "URL",
-        summary: "another node, whose operator vouches for what it witnessed; repeatable", isList: true)
+        summary: "compare the log with the hashes that this other node has kept; repeatable", isList: true)
 
     // MARK: Options of `route` and `receipts`
 
     package static let routedUser = OptionSpecification(
         name: "--user", value: .text, placeholder: "USER",
-        summary: "the requester: alice@anl.gov, or static:NAME for a token (default: none, no rules apply)")
+        summary: "who asks: alice@anl.gov, or static:NAME for a static token (default: no access rule applies)")
     package static let routedTokens = OptionSpecification(
         name: "--tokens", value: .integer(0...100_000_000), placeholder: "N",
         summary: "the context length that the request needs")
@@ -222,10 +238,11 @@ extension OptionSpecification {
 
     package static let usageParts = OptionSpecification(
         name: "--by", value: .text, placeholder: "PARTS",
-        summary: "group rows by: user,model,site,peer,project,institution,key,day (default: user)")
+        summary: "what to sum by, separated by commas (default: user)",
+        uncheckedChoices: UsageQuery.Part.allCases.map(\.rawValue))
     package static let usageScope = OptionSpecification(
         name: "--scope", value: .choice(AccountScope.allCases.map(\.rawValue)), placeholder: "S",
-        summary: "requests that entered at the node, or that ran there (default: entered)")
+        summary: "count the requests that entered at the node, or those that ran there (default: entered)")
     package static let usageSince = OptionSpecification(
         name: "--since", value: .text, placeholder: "TIME",
         summary: "since 2026-12-01 or 2026-12-01T14:00:00Z, or in the last 90s, 30m, 24h, 7d")
@@ -246,7 +263,7 @@ extension OptionSpecification {
         name: "--request", value: .text, placeholder: "FILE",
         summary: "the original request body, to check against the recorded parameters")
     package static let purgedUser = OptionSpecification(
-        name: "--user", value: .text, placeholder: "USER", summary: "the name, as receipts and keys list show it",
+        name: "--user", value: .text, placeholder: "USER", summary: "the user's name, as receipts and keys list show it",
         isRequired: true)
 
     // MARK: Options of `check`
@@ -254,9 +271,10 @@ extension OptionSpecification {
     package static let fields = OptionSpecification(
         name: "--fields", value: .flag, summary: "list every field that a node's configuration may have")
     package static let policy = OptionSpecification(
-        name: "--policy", value: .flag, summary: "show where a user's requests may run; needs --as and --model")
+        name: "--policy", value: .flag, summary: "check a policy instead of a file; needs --as and --model")
     package static let asUser = OptionSpecification(
-        name: "--as", value: .text, placeholder: "USER", summary: "such as alice@anl.gov, or static:NAME for a token")
+        name: "--as", value: .text, placeholder: "USER",
+        summary: "the user, such as alice@anl.gov, or static:NAME for a static token")
     package static let policyModel = OptionSpecification(
         name: "--model", value: .text, placeholder: "M", summary: "the model, with --policy")
     package static let domain = OptionSpecification(
@@ -266,7 +284,7 @@ extension OptionSpecification {
         name: "--group", value: .group, placeholder: "GROUP", summary: "a group the user is in; repeatable", isList: true
     )
     package static let dataClass = OptionSpecification(
-        name: "--data-class", value: .text, placeholder: "C", summary: "a data classification label; repeatable",
+        name: "--data-class", value: .text, placeholder: "C", summary: "a data label; repeatable",
         isList: true)
 
     // MARK: Options for Globus Compute functions
@@ -276,7 +294,7 @@ extension OptionSpecification {
     package static let group = OptionSpecification(
         name: "--group", value: .uuid, placeholder: "UUID", summary: "members of this Globus group may run them")
     package static let oldWorkers = OptionSpecification(
-        name: "--old-workers", value: .flag, summary: "for endpoints older than version 3.3.0")
+        name: "--old-workers", value: .flag, summary: "register functions for endpoints older than version 3.3.0")
     package static let taskTimeout = OptionSpecification(
         name: "--timeout-seconds", value: .number(1...86400), placeholder: "SECONDS",
         summary: "time limit per Globus task, including its job's start", fallback: "300")
@@ -322,7 +340,7 @@ extension OptionSpecification {
         isRequired: true)
     package static let seed = OptionSpecification(
         name: "--seed", value: .integer(0...Int.max), placeholder: "N",
-        summary: "seed for all generated ids and tokens (default: a new one each run)")
+        summary: "the seed for all generated ids and access tokens (default: a new one each run)")
 
     // MARK: Options for monitoring and draining a node
 
@@ -339,7 +357,7 @@ extension OptionSpecification {
         name: "--since", value: .duration, placeholder: "TIME", summary: "only events from the last 90s, 30m, 24h or 7d")
     package static let eventKind = OptionSpecification(
         name: "--kind", value: .choice(["node", "model", "route", "certificate", "batch", "operator"]), placeholder: "KIND",
-        summary: "only this kind (route: a request); repeatable", isList: true)
+        summary: "only events of this kind, where route means a request; repeatable", isList: true)
     package static let afterEvent = OptionSpecification(
         name: "--after", value: .integer(0...Int.max), placeholder: "ID",
         summary: "only events after this id, as shown by --json")
@@ -348,9 +366,10 @@ extension OptionSpecification {
         name: "--wait", value: .flag, summary: "wait until the node has no requests in flight")
     package static let drainFrom = OptionSpecification(
         name: "--from", value: .text, placeholder: "TIME",
-        summary: "announce it for 2027-01-12T06:00:00-06:00, or in 90s, 30m, 2h, 7d from now")
+        summary: "begin the maintenance at 2027-01-12T06:00:00-06:00, or in 90s, 30m, 2h, 7d from now")
     package static let drainUntil = OptionSpecification(
-        name: "--until", value: .text, placeholder: "TIME", summary: "end it at this time, given in the same way")
+        name: "--until", value: .text, placeholder: "TIME",
+        summary: "end the maintenance at this time, written as for --from")
     package static let drainTimeout = OptionSpecification(
         name: "--timeout-seconds", value: .number(1...86_400), placeholder: "SECONDS",
         summary: "with --wait: the maximum time to wait",

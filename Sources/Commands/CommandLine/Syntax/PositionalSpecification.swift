@@ -1,4 +1,6 @@
 import ClientSetup
+import Configuration
+import Selection
 
 /// A positional argument.
 package struct PositionalSpecification: Hashable, Sendable {
@@ -12,9 +14,9 @@ package struct PositionalSpecification: Hashable, Sendable {
 /// The commands' positional arguments.
 extension CommandSpecification {
     package static let topology = PositionalSpecification(
-        name: "TOPOLOGY", summary: "a topology file, such as topology/demo.json5")
+        name: "TOPOLOGY", summary: "a file that describes the sites and their models")
     package static let scenario = PositionalSpecification(
-        name: "SCENARIO", summary: "a scenario or a study, such as topology/scenarios/ghost.json5")
+        name: "SCENARIO", summary: "a file with a scenario or a study")
     package static let model = PositionalSpecification(
         name: "MODEL", summary: "a model's id or alias, as the models command lists it")
     package static let receipt = PositionalSpecification(
@@ -33,7 +35,7 @@ extension CommandSpecification {
         name: "JOB", summary: "a job's id or name, as the jobs command lists it")
     package static let keyName = PositionalSpecification(name: "NAME", summary: "a name that describes what the key is for")
     package static let client = PositionalSpecification(
-        name: "CLIENT", summary: "the program or library", choices: Client.all.map(\.name))
+        name: "CLIENT", summary: "the program or library to configure", choices: Client.all.map(\.name))
     package static let keyID = PositionalSpecification(name: "ID", summary: "the key's id or name, as keys list shows them")
 
     package static let meshAddress = PositionalSpecification(name: "HOST:PORT", summary: "the other node's mesh port")
@@ -49,15 +51,17 @@ extension CommandSpecification {
     package static let request = PositionalSpecification(
         name: "FILE", summary: "the request written by join --csr-out; - for standard input")
     package static let blockKind = PositionalSpecification(
-        name: "KIND", summary: "peer, user, key or model", choices: ["peer", "user", "key", "model"])
+        name: "KIND", summary: "what to block", choices: BlockKind.allCases.filter { $0 != .isolation }.map(\.rawValue))
     package static let blockSubject = PositionalSpecification(
         name: "SUBJECT",
-        summary: "SITE or SITE/NODE, a user's name or subject, a key's id or name, a token's name, a model's id")
+        summary: "a peer as SITE or SITE/NODE, a user's name or subject, an API key's id or name, a static token's name, "
+            + "or a model's id")
     package static let blockOrKind = PositionalSpecification(
-        name: "ID", summary: "a block's id, as blocks lists it, or its kind")
-    package static let unblockSubject = PositionalSpecification(name: "SUBJECT", summary: "after KIND: the blocked subject")
+        name: "ID", summary: "a block's id, as blocks lists it, or its kind: \(blockKind.choices.joined(separator: ", "))")
+    package static let unblockSubject = PositionalSpecification(name: "SUBJECT", summary: "after a kind: what is blocked")
     package static let logLevel = PositionalSpecification(
-        name: "LEVEL", summary: "debug, info, warning or error; omit it to show the current level")
+        name: "LEVEL", summary: "the new level; omit it to show the current one",
+        choices: LogConfiguration.Level.allCases.map(\.rawValue))
     package static let backupTarget = PositionalSpecification(
         name: "DIR", summary: "the directory to write; must not exist yet")
     package static let exportedBatches = PositionalSpecification(
@@ -70,10 +74,10 @@ extension CommandSpecification {
     package static let ownedSite = PositionalSpecification(
         name: "SITE", summary: "a site that has its own certificate authority")
     package static let rolloverPhase = PositionalSpecification(
-        name: "PHASE", summary: "start, status, switch or finish, in this order",
+        name: "PHASE", summary: "the step to take",
         choices: ["start", "status", "switch", "finish"])
     static let shell = PositionalSpecification(
-        name: "SHELL", summary: "bash, zsh or fish", choices: Shell.allCases.map(\.rawValue))
+        name: "SHELL", summary: "your shell", choices: Shell.allCases.map(\.rawValue))
     static let manualCommand = PositionalSpecification(
         name: "COMMAND", summary: "a command, such as status or \"usage report\" (default: the program)")
 }

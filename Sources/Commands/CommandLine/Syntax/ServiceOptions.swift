@@ -1,7 +1,8 @@
-/// The options of `meshnode add` for a service, and for a group.
+/// The options of `meshnode add` for a service, and for a model group.
 package enum ServiceOptions {
     package static let keyFile = OptionSpecification(
-        name: "--key-file", value: .text, placeholder: "FILE", summary: "the service's key; - for standard input")
+        name: "--key-file", value: .text, placeholder: "FILE",
+        summary: "a file with the service's API key; - for standard input")
     package static let keyHeader = OptionSpecification(
         name: "--key-header", value: .text, placeholder: "NAME", summary: "send the key in this header, such as api-key")
     package static let header = OptionSpecification(
@@ -12,7 +13,8 @@ package enum ServiceOptions {
     package static let roots = OptionSpecification(
         name: "--ca", value: .text, placeholder: "FILE", summary: "the root of the service's certificate, in PEM")
     package static let member = OptionSpecification(
-        name: "--member", value: .text, placeholder: "MODEL", summary: "make SOURCE a name for these models; repeatable",
+        name: "--member", value: .text, placeholder: "MODEL",
+        summary: "make SOURCE a model group with this model in it; repeatable",
         isList: true)
 
     package static let ofService = [keyFile, keyHeader, header, model, roots]

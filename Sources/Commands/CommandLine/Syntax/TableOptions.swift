@@ -20,15 +20,20 @@ extension OptionSpecification {
         name: "--header-row", value: .integer(0...100), placeholder: "N",
         summary: "the header's row, or 0 for none (default: detected)")
     static let dataRow = OptionSpecification(
-        name: "--data-row", value: .integer(1...200), placeholder: "N", summary: "the first row to ask (default: detected)")
+        name: "--data-row", value: .integer(1...200), placeholder: "N",
+        summary: "the first row with data (default: detected)")
     static let tableEncoding = OptionSpecification(
-        name: "--encoding", value: .text, placeholder: "NAME", summary: "such as UTF-8 or Windows-1250 (default: detected)")
+        name: "--encoding", value: .text, placeholder: "NAME", summary: "the file's encoding (default: detected)",
+        uncheckedChoices: [
+            "UTF-8", "UTF-16LE", "UTF-16BE", "Windows-1250", "Windows-1251", "Windows-1252", "Windows-1253", "Windows-1254",
+            "Windows-1257", "ISO-8859-2", "MacRoman",
+        ])
     static let tableQuotes = OptionSpecification(
         name: "--quotes", value: .choice(["doubled", "backslash", "text"]), placeholder: "STYLE",
         summary: "how a quote within a cell is written (default: detected)")
     static let repeatedHeadings = OptionSpecification(
         name: "--repeated-headings", value: .choice(["skip", "data"]), placeholder: "RULE",
-        summary: "skip a row that repeats the headings, or read it as data (default: skip, but data with --format)")
+        summary: "how to read a row that repeats the headings (default: skip, but data with --format)")
     package static let rowFilter = OptionSpecification(
         name: "--where", value: .text, placeholder: "COLUMN=A,B", summary: "ask only the rows that have one of these values")
     package static let firstRows = OptionSpecification(
@@ -46,7 +51,7 @@ extension OptionSpecification {
             "max_tokens",
             .init(
                 name: "--max-tokens", value: .integer(1...100_000_000), placeholder: "N",
-                summary: "the limit of each answer, reasoning included")
+                summary: "the maximum length of each answer, including its reasoning")
         ),
         (
             "temperature",
@@ -67,7 +72,9 @@ extension OptionSpecification {
         ),
         (
             "reasoning_effort",
-            .init(name: "--reasoning-effort", value: .text, placeholder: "LEVEL", summary: "such as low, medium or high")
+            .init(
+                name: "--reasoning-effort", value: .text, placeholder: "LEVEL",
+                summary: "how much the model reasons, such as low, medium or high")
         ),
     ]
 

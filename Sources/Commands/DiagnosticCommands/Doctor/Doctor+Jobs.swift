@@ -175,7 +175,7 @@ struct ServiceSandbox {
             findings.append(
                 .fail(
                     "sandbox", "meshnode.service has PrivateDevices=yes, which hides this machine's GPUs from \(model)",
-                    "run the node in a unit without a sandbox, as docs/serve/shared-jobs.md shows"))
+                    "run the node in a unit without a sandbox (see \(ManualPage.sharedJobs))"))
         }
         if user != me {
             findings.append(

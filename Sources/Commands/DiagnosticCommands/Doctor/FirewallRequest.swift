@@ -112,7 +112,7 @@ struct FirewallRequest: Encodable {
                     source: "the compute nodes of the Globus Compute endpoints",
                     host: callback?.host ?? configuration.listen.api.address,
                     port: callback?.port ?? configuration.listen.api.port, network: "TCP, TLS 1.2 or later, HTTP",
-                    purpose: "streamed responses of inference tasks"))
+                    purpose: "streamed responses of Globus tasks"))
         }
     }
 

@@ -226,7 +226,7 @@ extension GlobusCheck {
             if remote.summary.contains("Invalid header") {
                 advice = "the endpoint's agent is older than 3.3.0; run: meshnode globus register --old-workers --force"
             }
-            throw CheckFailure("the task failed: \(remote.summary)", advice: advice)
+            throw CheckFailure("the Globus task failed: \(remote.summary)", advice: advice)
         case .deadline:
             if let failure = site.service.taskCallFailure {
                 throw CheckFailure("no result within \(short(taskSeconds)) s: \(failure)")
@@ -236,7 +236,7 @@ extension GlobusCheck {
                 advice: "does the endpoint's scheduler give it a node? globus check --timeout-seconds waits longer")
         case .lost(let reason): throw CheckFailure(reason + (site.service.taskCallFailure.map { " (\($0))" } ?? ""))
         case .refused(let refusal): throw failure(refusal, settings.endpoint)
-        case .released: throw CheckFailure("the task was abandoned")
+        case .released: throw CheckFailure("the Globus task was abandoned")
         }
     }
 

@@ -148,7 +148,7 @@ extension GlobusCheck {
         if let workers = status.totalWorkers {
             details.append("\(status.idleWorkers.map { "\($0) of " } ?? "")\(workers) workers idle")
         }
-        if let waiting = status.pendingTasks, waiting > 0 { details.append("\(waiting) tasks wait") }
+        if let waiting = status.pendingTasks, waiting > 0 { details.append("\(waiting) Globus tasks wait") }
         return details.joined(separator: ", ")
     }
 

@@ -1,5 +1,6 @@
 import Backends
 import BackendsSettings
+import Base
 import ClientCommands
 import CommandLine
 import Configuration
@@ -135,7 +136,7 @@ private enum GlobusCommand {
         CommandFailure(
             exitCode: 2,
             message:
-                "\(invocation.text(.config) ?? "") has no \(settings): see meshnode globus setup in docs/serve/globus.md")
+                "\(invocation.text(.config) ?? "") has no \(settings): run meshnode globus setup (see \(ManualPage.globus))")
     }
 
     static func site(

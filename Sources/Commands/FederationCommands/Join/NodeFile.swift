@@ -1,3 +1,4 @@
+import Base
 import ClientCommands
 import Configuration
 import Glibc
@@ -27,7 +28,7 @@ struct NodeFile {
         var out = ConfigurationWriter()
         let origin = "The node \(node) of the site \(site) in the federation \(federation)."
         out.comment(isShared ? "The node of meshnode share. After a change, run meshnode reload." : origin)
-        out.comment("meshnode check validates this file; docs/reference/configuration.md explains every field.")
+        out.comment("meshnode check validates this file. For every field, see \(ManualPage.configuration).")
         out.object(nil) { out in
             out.field("federation", .text(federation))
             out.field("site", .text(site))
@@ -99,9 +100,10 @@ struct NodeFile {
 
     private func renderUsers(_ out: inout ConfigurationWriter) {
         out.line()
-        out.comment("Who may call this node's API. The operator's token is in operator.token: keep it secret.")
+        out.comment("Who may call this node's API. The operator's static token is in operator.token: keep it secret.")
         out.comment(
-            "For this site's users: meshnode users add, or docs/rules/access.md. Users of other sites need nothing here.")
+            "To let this site's users in, run meshnode users add, or see \(ManualPage.access).")
+        out.comment("Users of other sites need nothing here.")
         out.list("tokens", [operatorDigest]) { out, digest in
             out.field("name", .text("operator"))
             out.field("role", .text("operator"))
@@ -112,7 +114,7 @@ struct NodeFile {
     private func renderGlobus(_ out: inout ConfigurationWriter) {
         guard let client = detected.globusClient else { return }
         out.line()
-        out.comment("Credentials for Globus were found in the environment (docs/serve/globus.md):")
+        out.comment("Credentials for Globus were found in the environment (see \(ManualPage.globus)):")
         out.comment("globusCompute: { clientId: \"\(client.id)\", secretEnvironment: \"\(client.secretVariable)\" },")
     }
 
@@ -120,10 +122,12 @@ struct NodeFile {
         out.line()
         out.comment(
             "What this site offers to the federation. policy: \"local\" keeps a model for requests that came to this node;")
-        out.comment("access: { … } says who may use it (docs/rules/access.md); slots bounds how many requests run at once.")
-        out.comment("meshnode add writes an entry for a service, or for a model that runs as jobs (docs/serve/add.md).")
+        out.comment(
+            "access: { … } says who may use it (see \(ManualPage.access)); slots bounds how many requests run at once.")
+        out.comment("meshnode add writes an entry for a service, or for a model that runs as jobs (see \(ManualPage.add)).")
         if isShared {
-            out.comment("discover is a pattern for the models that the server lists, now or later (docs/serve/models.md).")
+            out.comment(
+                "discover is a pattern for the models that the server lists, now or later (see \(ManualPage.models)).")
         }
         for server in detected.servers where server.models == nil && !isShared {
             out.comment("\(server.url): \(server.problem ?? "its models are not known"). It is offered like this:")

@@ -35,7 +35,7 @@ struct NodeMove {
                 exitCode: 1,
                 message:
                     "this node renews the certificates of \(dependents.joined(separator: ", ")), which would expire without it: "
-                    + "link the two federations instead (docs/operate/links.md), or revoke those sites first")
+                    + "link the two federations instead (see \(ManualPage.links)), or revoke those sites first")
         }
     }
 

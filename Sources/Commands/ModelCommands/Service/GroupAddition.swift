@@ -10,9 +10,9 @@ enum GroupAddition {
     static func add(_ name: String, to change: inout NodeFileChange) throws(CommandFailure) -> AddCommand.Addition {
         let invocation = change.invocation
         let unused = ServiceOptions.ofService + JobOptions.all + [AddOptions.name, AddOptions.offer, AddOptions.user]
-        try invocation.refuse(unused, "is not for a group: each member keeps its own settings and users")
+        try invocation.refuse(unused, "is not for a model group: each member keeps its own settings and users")
         guard !name.contains("://") else {
-            throw CommandFailure(exitCode: 2, message: "add: --member needs the group's name, and no address")
+            throw CommandFailure(exitCode: 2, message: "add: --member needs the model group's name, and no address")
         }
         let lists = change.knownLists()
         // A member may leave its own name to the group.
@@ -23,13 +23,14 @@ enum GroupAddition {
         let known = change.configuration.modelGroups.members[name]
         guard known == nil || known == members || invocation.flag(AddOptions.replace) else {
             throw CommandFailure(
-                exitCode: 1, message: "the group \(name) has other members in \(change.path): give --replace to overwrite it"
+                exitCode: 1,
+                message: "the model group \(name) has other members in \(change.path): give --replace to overwrite it"
             )
         }
         guard known == members || change.configuration.modelGroups.defaults[name] == nil else {
             throw CommandFailure(
                 exitCode: 1,
-                message: "the group \(name) has defaults, which would be lost: change its members in \(change.path)")
+                message: "the model group \(name) has defaults, which would be lost: change its members in \(change.path)")
         }
         if known != members { try change.set(name, of: "modelGroups", to: .texts(members)) }
         let names = try change.result().offeredModels(by: lists).flatMap(\.names)

@@ -240,7 +240,7 @@ struct ServiceAddition {
         result.notes += sharedCaches(at: services)
         if case .gateway? = services.first?.kind {
             result.notes.append(
-                "when the token expires, run this again with a new one, or set tokenCommand (docs/serve/models.md)")
+                "when the token expires, run this again with a new one, or set tokenCommand (see \(ManualPage.models))")
         }
         result.notes += CommonNames(offered, groups: node.modelGroups.members).proposals(for: added, options: configOption)
         // Lists seldom say what a model is for.
@@ -255,7 +255,7 @@ struct ServiceAddition {
         guard let example = prefixed.first else { return [] }
         let names = Self.summary(prefixed.map(\.nameAtServer))
         return [
-            "these names stay with the models or groups that have them: \(names). For this service, ask for a name such as \(Quoting.cut(example.id))"
+            "these names stay with the models or model groups that have them: \(names). For this service, ask for a name such as \(Quoting.cut(example.id))"
         ]
     }
 
@@ -272,7 +272,7 @@ struct ServiceAddition {
     private func sharedCaches(at services: [FoundService]) -> [String] {
         if case .server(let survey?)? = services.first?.kind, survey.keepsCachesPrivate { return [] }
         guard audience.hasSeveralUsers else { return [] }
-        return ["its users share its prompt cache, so they can test what others have asked (docs/assess/security.md)"]
+        return ["its users share its prompt cache, so they can test what others have asked (see \(ManualPage.security))"]
     }
 
     /// A note for each earlier entry that follows the same list.

@@ -110,6 +110,6 @@ struct ServiceClient: Sendable {
             return "check the address and the network"
         }
         return
-            "check the address. A node does not read \(variable): if it needs that proxy, set proxy in its file (docs/serve/network.md)"
+            "check the address. A node does not read \(variable): if it needs that proxy, set proxy in its file (see \(ManualPage.network))"
     }
 }

@@ -1,4 +1,5 @@
 import BackendsSettings
+import Base
 import Configuration
 import OperatingSystem
 
@@ -84,7 +85,7 @@ struct ModelFacts {
 
     private static func problem(_ files: ModelFiles) -> String {
         if files.sizes["adapter_config.json"] != nil {
-            return "is a LoRA adapter: add its base model, and see LoRA adapters in docs/serve/models.md"
+            return "is a LoRA adapter: add its base model, and see the section on LoRA adapters of \(ManualPage.models)"
         }
         if files.sizes["snapshots"] != nil { return "is a cache: name one of the folders in its snapshots" }
         if files.sizes["config.json"] == nil { return "has no config.json: name a model in the format of Transformers" }

@@ -89,7 +89,7 @@ package struct OpenWebUISetup {
                 return secret
             } catch { Output.note(error.message) }
         }
-        Output.note("its users count as one, unless the node's operator has set endUsers: see docs/use/clients.md")
+        Output.note("its users count as one, unless the node's operator has set endUsers: see \(ManualPage.clients)")
         return nil
     }
 

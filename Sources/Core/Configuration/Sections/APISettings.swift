@@ -1,3 +1,4 @@
+import Base
 import Storage
 
 /// Addresses to listen on.
@@ -52,7 +53,7 @@ package struct AdvertiseConfiguration: Equatable, Sendable {
 
 extension AdvertiseConfiguration: ConfigurationSection {
     package static var initial: Self { Self() }
-    package static let comment = "What others are told, where it differs."
+    package static let comment = "The addresses that clients and other nodes are given."
 
     package mutating func visit(_ table: SettingsTable) {
         table.text("api", &api) { $0.webAddress(allowsPath: false) }
@@ -163,7 +164,7 @@ package struct ResponseConfiguration: Equatable, Sendable {
 
 extension ResponseConfiguration: ConfigurationSection {
     package static var initial: Self { Self() }
-    package static let comment = "Responses that users ask to be kept: docs/reference/compatibility.md."
+    package static let comment = "Responses that the node stores for its users. See \(ManualPage.compatibility)."
 
     package mutating func visit(_ table: SettingsTable) {
         table.boolean("store", &store)
@@ -186,7 +187,7 @@ package struct ClusterNames: Equatable, Sendable {
 
 extension ClusterNames: ConfigurationSection {
     package static var initial: Self { Self() }
-    package static let comment = "What users of FIRST call sites: docs/use/first.md."
+    package static let comment = "The sites' names as clusters of FIRST. See \(ManualPage.movingFromFIRST)."
 
     package mutating func visit(_ table: SettingsTable) {
         let names = table.keys(sites.keys.sorted(), atMost: 64, "names") { name in

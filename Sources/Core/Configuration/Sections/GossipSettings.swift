@@ -1,3 +1,4 @@
+import Base
 import Gossip
 
 /// The `gossip` section of a node's configuration. It maps directly to the protocol's settings, so that values tried in a simulation can be
@@ -16,7 +17,7 @@ extension Settings {
 
     /// Only what differs from the defaults is written.
     static func visitNodeSettings(_ settings: inout Settings, _ table: SettingsTable) {
-        let table = table.comment("How it gossips, where that differs: docs/reference/configuration.md.")
+        let table = table.comment("Settings of gossip that differ from the defaults. See \(ManualPage.configuration).")
         table.written(if: settings != Settings()).object("gossip") { table in
             let isListingFields = table.reading?.cursor.decoding.survey != nil
             for setting in nodeFields where !isListingFields || documented.contains(setting.name) {

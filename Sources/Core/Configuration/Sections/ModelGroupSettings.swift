@@ -14,7 +14,7 @@ package struct ModelGroups: Equatable, Sendable {
 
 extension ModelGroups: ConfigurationSection {
     package static var initial: Self { Self() }
-    package static let comment = "Names that fall back from one model to the next: docs/serve/models.md."
+    package static let comment = "Names that fall back from one model to the next. See \(ManualPage.models)."
 
     package mutating func visit(_ table: SettingsTable) {
         let names = table.keys(members.keys.sorted(), atMost: Self.maxGroups, "groups") { name in
@@ -41,7 +41,7 @@ extension ModelGroups: ConfigurationSection {
     private mutating func visitMembers(of name: String, under key: String, in table: SettingsTable, groups: [String]) {
         table.list(key, &members[name, default: []], atLeast: 1, atMost: Self.maxMembers, unique: true) { item in
             let member = item.modelName()
-            if groups.contains(member) { item.fail("found the group \(member); allowed: models") }
+            if groups.contains(member) { item.fail("found the model group \(member); allowed: models") }
             return member
         }
     }

@@ -21,7 +21,8 @@ extension RelayConfiguration {
     /// - Parameter carrier: nil unless relaying is enabled.
     package static func visit(_ carrier: inout Self?, _ table: SettingsTable) {
         var (settings, isEnabled) = (carrier ?? Self(), carrier != nil)
-        let table = table.comment("It carries calls to nodes that cannot take them, and reads nothing of what passes.")
+        let table = table.comment(
+            "This node relays connections to nodes that cannot accept any. It cannot read what it relays.")
         table.written(if: isEnabled).object("carrier", .optional) { table in
             table.order(first: ["enabled"])
             table.integer("parkedPerNode", &settings.parkedPerNode, in: 1...256)
@@ -52,7 +53,7 @@ extension OutboundConfiguration {
     /// - Parameter outbound: nil for a node that is reachable at its own address.
     package static func visit(_ outbound: inout Self?, _ table: SettingsTable) {
         var settings = outbound ?? Self(carriers: [])
-        table.comment("It takes no calls: these nodes carry them, over connections that it makes itself.")
+        table.comment("This node accepts no inbound connections. These carriers relay them.")
             .list("carriers", &settings.carriers, atMost: maximumRelays) { $0.hostAndPort() }
         table.written(if: outbound != nil).integer("parkedPerCarrier", &settings.parkedPerCarrier, in: 1...64)
         guard let fields = table.reading else { return }
@@ -117,7 +118,7 @@ package struct ProxyConfiguration: Equatable, Sendable {
 
 extension ProxyConfiguration: ConfigurationSection {
     package static var initial: Self { Self(url: "") }
-    package static let comment = "What connections outwards go through."
+    package static let comment = "The proxy for outbound connections."
 
     package mutating func visit(_ table: SettingsTable) {
         table.text("url", &url) { $0.webAddress(schemes: ["http"], allowsPath: false) }

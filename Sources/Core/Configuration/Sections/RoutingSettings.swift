@@ -1,3 +1,4 @@
+import Base
 import Selection
 import Transport
 
@@ -8,7 +9,7 @@ package struct RoutingSettings: ConfigurationSection, Sendable, Equatable {
     package var headers = HeaderForwarding()
 
     package static var initial: Self { Self() }
-    package static let comment = "How sites are chosen: docs/rules/routing.md."
+    package static let comment = "How sites are chosen. See \(ManualPage.routing)."
 
     package mutating func visit(_ table: SettingsTable) {
         policies.defaultRule.visit(table)

@@ -275,7 +275,7 @@ struct PlacementRound {
         guard waiter.priority <= .own || backlogSeconds > 0 else {
             return wait(server, of: index, seconds: nil, Forecaster.inUseByOthers)
         }
-        wait(server, of: index, seconds: backlogSeconds, "other models have their turn first")
+        wait(server, of: index, seconds: backlogSeconds, "other models get the GPUs first")
         backlogSeconds += turnOnAllGPUs(of: claim, waiter.need)
     }
 

@@ -122,7 +122,7 @@ public enum Exclusion: Hashable, Sendable, CustomStringConvertible {
         case .data(let refusal): refusal.description
         case .localOnly: "the site serves this model to its own users only"
         case .lacks(let missing): "the variant lacks \(missing.names.joined(separator: ", "))"
-        case .lacksEndpoint: "it does not list this endpoint"
+        case .lacksEndpoint: "it does not list the task's path"
         case .contextTooShort(let has, let needs): "its context length is \(has) tokens, the request needs about \(needs)"
         case .otherRevision(let found): "its revision is \(found ?? "unknown")"
         case .otherDtype(let found): "its dtype is \(found ?? "unknown")"

@@ -62,7 +62,7 @@ public struct ReceiptTrail: Sendable {
             case .pending: ""
             case .answered: "answered"
             case .clientGone(taskKeepsRunning: false): "clientGone"
-            case .clientGone(taskKeepsRunning: true): "clientGone: the task runs on at the endpoint"
+            case .clientGone(taskKeepsRunning: true): "clientGone: the Globus task keeps running at the endpoint"
             case .retried(let reason): "retried: \(reason)"
             case .failed(let reason): "failed: \(reason)"
             case .interrupted(let reason): "interrupted: \(reason)"

@@ -14,9 +14,9 @@ public struct ComputeStatistics: Sendable, Equatable {
 public struct EndpointStatistics: Sendable, Equatable {
     /// Tasks not yet submitted.
     public var queued = 0
-    /// Submitted tasks whose outcome is not yet known.
+    /// Submitted Globus tasks whose outcome is not yet known.
     public var outstanding = 0
-    /// Submit requests since startup, each with one or more tasks.
+    /// Submit requests since startup, each with one or more Globus tasks.
     public var submits: UInt64 = 0
     /// Median seconds from enqueueing to submission, over the tasks accepted in the last minute.
     public var medianWaitSeconds: Double?
@@ -29,7 +29,7 @@ public struct EndpointStatistics: Sendable, Equatable {
 public struct ComputeCounters: Sendable, Equatable {
     /// Tasks admitted to a queue.
     public var orders: UInt64 = 0
-    /// Submit requests, each with one or more tasks.
+    /// Submit requests, each with one or more Globus tasks.
     public var submits: UInt64 = 0
     /// Requests for the states of many tasks at once.
     public var polls: UInt64 = 0

@@ -83,6 +83,6 @@ public enum FIPS {
         TrustError(
             .noFIPS,
             "FIPS is required, but OpenSSL cannot provide it: \(reason); install OpenSSL's FIPS provider and name its fipsmodule.cnf in "
-                + "openssl.cnf or the file in OPENSSL_CONF (docs/operate/fips.md)")
+                + "openssl.cnf or the file in OPENSSL_CONF (see \(ManualPage.fips))")
     }
 }
