@@ -18,7 +18,7 @@ public struct Settings: Equatable, Sendable {
     @Limited(0...1) public var downProbability = 0.1
 
     /// Number of live peers above which a node uses an active view instead of exchanging with all. At 50 nodes that cuts the cost to a quarter,
-    /// mostly by saving new connections (docs/assess/mesh-size.md).
+    /// mostly by saving new connections.
     @Limited(4...4096) public var activeViewAbove = 24
     /// Peers in the active view: three neighbours on the ring of names and others at random (HyParView has 5; 8–16 here).
     @Limited(4...64) public var activePeers = 12

@@ -1,4 +1,4 @@
-/// An exception to a rule of the bad days. It ends a fixed time after its cause. docs/internals/simulation.md has the table of all.
+/// An exception to a rule of the bad days. It ends a fixed time after its cause.
 struct Excuse {
     /// A model's loads have hung, or it has lacked sound GPUs. It may be in the longest pause.
     static let failedLoads = Excuse(seconds: Invariants.longestPauseSeconds + Invariants.reactionSeconds)
