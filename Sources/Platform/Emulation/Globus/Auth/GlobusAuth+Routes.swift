@@ -4,7 +4,7 @@ import Trust
 extension GlobusAuth {
     /// `GET /v2/oauth2/authorize`: immediately logs in the user named by `login_hint`, or else the first user.
     func authorize(_ request: GlobusRequest) -> GlobusResponse {
-        guard let client = settings.clients.first(where: { $0.id == request.parameter("client_id") }) else {
+        guard let client = clients.first(where: { $0.id == request.parameter("client_id") }) else {
             return .oauth(400, "invalid_client", "unknown client_id")
         }
         let redirect = request.parameter("redirect_uri") ?? ""
@@ -304,7 +304,9 @@ extension GlobusAuth {
             return .ok(["scope": createdScopes[index].json])
         case .createClient:
             guard body?["client"]?["name"] != nil else { return .oauth(400, "INVALID_PARAMETERS") }
-            return .ok(["client": ["id": .string(identifiers.uuid()), "parent_client": .string(client)]])
+            let created = GlobusEmulationSettings.Client(id: identifiers.uuid())
+            clients.append(created)
+            return .ok(["client": ["id": .string(created.id), "parent_client": .string(client)]])
         default:
             return .ok(["scopes": .list(createdScopes.filter { $0.name == request.parameter("scope_strings") }.map(\.json))]
             )

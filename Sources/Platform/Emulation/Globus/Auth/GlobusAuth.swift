@@ -9,6 +9,8 @@ final class GlobusAuth {
     var codes: [String: AuthorizationCode] = [:]
     /// Scopes that clients have created. Tokens are issued for a client's other scopes too.
     var createdScopes: [CreatedScope] = []
+    /// The configured clients, and the native applications that they have created.
+    var clients: [GlobusEmulationSettings.Client]
     /// Number of stored tokens above which the expired ones are purged.
     static let tokenPurgeThreshold = 100_000
     let identifiers: IdentifierGenerator
@@ -17,6 +19,7 @@ final class GlobusAuth {
     init(settings: GlobusEmulationSettings, identifiers: IdentifierGenerator, now: Double) {
         self.settings = settings
         self.identifiers = identifiers
+        clients = settings.clients
         startedAt = now
         let first = settings.clients.first { $0.secret != nil }?.id
         for (index, user) in settings.users.enumerated() {
@@ -84,13 +87,13 @@ final class GlobusAuth {
     /// - Returns: nil if the client is unknown or its secret is wrong.
     func client(_ request: GlobusRequest, _ form: [(String, String)]) -> GlobusEmulationSettings.Client? {
         if let (id, secret) = Self.basic(request.authorization) {
-            guard let client = settings.clients.first(where: { $0.id == id }), let expected = client.secret,
+            guard let client = clients.first(where: { $0.id == id }), let expected = client.secret,
                 constantTimeEqual(Array(expected.utf8), Array(secret.utf8))
             else { return nil }
             return client
         }
         guard request.authorization == nil, let id = form.first(where: { $0.0 == "client_id" })?.1 else { return nil }
-        return settings.clients.first { $0.id == id && $0.secret == nil }
+        return clients.first { $0.id == id && $0.secret == nil }
     }
 
     static func basic(_ authorization: String?) -> (id: String, secret: String)? {
