@@ -72,13 +72,16 @@ def test_no_message_names_a_file_of_the_source():
     assert [text for text in named if "scripts/real-llm" not in text] == ["How much may be whose: docs/usage.md."]
 
 
-def test_help_says_where_the_manual_is(tmp_path: pathlib.Path):
-    program, link, manual = tmp_path / "prefix/bin/meshnode", tmp_path / "link", tmp_path / "prefix/share/doc/meshnode"
+@pytest.mark.parametrize("folder", ["bin", "libexec/meshnode"])
+def test_help_says_where_the_manual_is(tmp_path: pathlib.Path, folder: str):
+    program, link = tmp_path / "prefix" / folder / "meshnode", tmp_path / "link"
+    manual = tmp_path / "prefix/share/doc/meshnode"
     program.parent.mkdir(parents=True)
+    manual.mkdir(parents=True)
     shutil.copy(PROGRAM, program)
     link.symlink_to(program)
     assert "The manual is the folder docs of MeshNode's source." in subprocess.check_output([link, "--help"], text=True)
-    manual.mkdir(parents=True)
+    (manual / "README.md").touch()
     assert f"The manual is in {manual.resolve()}." in subprocess.check_output([link, "--help"], text=True)
 
 

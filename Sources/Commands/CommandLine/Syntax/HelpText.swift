@@ -23,13 +23,17 @@ enum HelpText {
             """
     }
 
-    /// Says where the manual is. An installation has the program in `PREFIX/bin`, and the manual in `PREFIX/share/doc/meshnode`.
+    /// Says where the manual is. An installation has it in `PREFIX/share/doc/meshnode`. The program is in `PREFIX/bin`, or for the
+    /// wheel in `PREFIX/libexec/meshnode`.
     ///
     /// - Parameter path: absolute, and without symbolic links.
     static func manualLocation(forExecutable path: String) -> String {
-        let prefix = path.split(separator: "/").dropLast(2).map { "/\($0)" }.joined()
+        let folders = path.split(separator: "/").dropLast()
+        let isInWheel = folders.suffix(2) == ["libexec", "meshnode"]
+        let prefix = folders.dropLast(isInWheel ? 2 : 1).map { "/\($0)" }.joined()
         let folder = prefix + "/share/doc/meshnode"
-        guard access(folder, F_OK) == 0 else { return "The manual is the folder docs of MeshNode's source." }
+        // Slim container images keep the folder, but only its copyright file.
+        guard access(folder + "/README.md", F_OK) == 0 else { return "The manual is the folder docs of MeshNode's source." }
         return "The manual is in \(folder). Start with README.md."
     }
 
