@@ -112,7 +112,7 @@ def test_every_page_shows_what_the_node_says(running: Mesh, page: Page, pictures
         "#/site/beta": ["beta", "These would run nowhere: solo", "running"],
         "#/model/solo": [f"A request would go to {running.get('/mesh/route?model=solo').json()['chosen']}", "goes here"],
         "#/requests": [receipt["model"], receipt["user"], "answered"],
-        f"#/request/{identifier}": [identifier, receipt["site"], "went here first", "Its way"],
+        f"#/request/{identifier}": [identifier, receipt["site"], "went here first", "How it was routed"],
         "#/usage": ["1 request", str(running.get("/mesh/usage?by=user").json()["rows"][0]["outputTokens"])],
         "#/federation": [f"Federation {running.federation}", "gamma", "all 3 nodes trust the same roots"],
         "#/blocks": ["Nothing is blocked"], "#/events": ["solo", "beta", "alive"], "#/events?audit": ["starts, version"],

@@ -146,7 +146,7 @@ def test_a_conversation_survives_a_reload_and_ends_with_the_login(user, node, en
     else:
         node.clock.set(3601)
         user.reload()
-    user.sees("Token or API key")
+    user.sees("Access token or API key")
     assert "A secret" not in user.evaluate("JSON.stringify([sessionStorage, localStorage])")
     user.log_in(TOKENS["user"])
     user.sees("Send")

@@ -167,7 +167,7 @@ def test_before_a_login(guest: Visitor):
     guest.log_in("wrong")
     guest.sees("not known to this node")
     guest.log_in("“quoted”")
-    guest.sees("This is not a token")
+    guest.sees("This is not an access token")
 
 
 def test_the_pages_token_is_a_users_and_cannot_be_renewed(guest: Visitor, node: Node):
@@ -178,7 +178,7 @@ def test_the_pages_token_is_a_users_and_cannot_be_renewed(guest: Visitor, node: 
     assert node.client.get("/mesh/topology", headers=headers).json()["error"]["code"] == "role_too_low"
     assert node.client.post("/page/session", headers=headers).status_code == 403
     guest.click("Log out")
-    guest.sees("Token or API key")
+    guest.sees("Access token or API key")
     assert node.client.get("/v1/models", headers=headers).json()["error"]["code"] == "login_ended"
 
 

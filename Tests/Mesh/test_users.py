@@ -87,7 +87,7 @@ def test_names(node):
     assert json.loads(node.run("users", "add", "Alice", "--json"))["name"] == "alice"
     for name, words in [
         ("ALICE", "already"),
-        ("Viewer", "is a token"),
+        ("Viewer", "is a static token"),
         ("José", "jose.garcia"),
         ("a b", "spaces"),
         ("alice@anl.gov", "a-z"),
@@ -247,12 +247,12 @@ def test_the_console_and_the_page(node, tmp_path):
         page.click("Log out")
         page.wait("localStorage.length === 0")
         page.go(link)
-        page.sees("Your link works once")
+        page.sees("Your login link works once")
         page.click("Log in")
         page.sees("This link has been used")
 
         page.go(node.run("users", "link", "alice"))
-        page.sees("Your link works once")
+        page.sees("Your login link works once")
         page.click("Log in")
         page.sees("alice", within="header")
         console.click("Remove", "td button")

@@ -10,7 +10,7 @@ import { siteLink } from "./troubles.js";
 
 const invite = {
     title: "Invite a site", action: "Invite",
-    text: "Creates a token that is shown only once. The site's nodes use it with meshnode federation join to become members.",
+    text: "Creates an invitation that is shown only once. The site's nodes use it with meshnode federation join.",
     fields: [
         field("Name of the site", "site", { required: true, pattern: "[a-z0-9]([a-z0-9\\-]{0,61}[a-z0-9])?" }),
         field("Nodes that may join", "nodes", { type: "number", value: 1, min: 1, max: 1000 }),

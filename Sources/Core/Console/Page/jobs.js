@@ -75,7 +75,7 @@ function gpuChart(shared, model) {
             h("span", { class: "name" }, `Job ${job.id ?? job.name}, GPU ${gpu}`),
             h("span", { class: "track" }, stacked(turns.filter(turn => turn.job === job.name && turn.gpus.includes(gpu))).map(block)))));
     return h("figure", {}, h("ol", { class: "gpus", "aria-label": "GPUs over time" }, rows),
-        h("figcaption", {}, "From ", clock(new Date(start).toISOString()), " until now. Each model's latest twenty turns are shown."));
+        h("figcaption", {}, "From ", clock(new Date(start).toISOString()), " until now, with each model's latest twenty starts."));
 }
 
 export const sharedJobSection = (shared, model) => section(`Shared job ${shared.name}`,

@@ -39,9 +39,10 @@ function loginForm() {
             setToken(new FormData(event.currentTarget).get("token").trim());
         },
     }, h("h1", {}, "See the mesh"),
-    h("p", {}, "This page shows what your token may see: viewing needs the viewer role, and changes need the operator role. "
+    h("p", {}, "This page shows what your access token may see: viewing needs the viewer role, and changes need the operator role. "
         + "The token is stored in this tab only."),
-    field("Token", "token", { type: "password", required: true, autofocus: true }), h("button", { class: "strong" }, "Show the mesh"),
+    field("Access token", "token", { type: "password", required: true, autofocus: true }),
+    h("button", { class: "strong" }, "Show the mesh"),
     store.problem && errorMessage(store.problem));
 }
 

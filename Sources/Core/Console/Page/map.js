@@ -138,7 +138,7 @@ function modelList(models, y) {
         models.length > visible.length && s("text", { x: 2, y: visible.length * 16 + 4 }, `and ${models.length - visible.length} more`));
 }
 
-/** Model markers: filled for running, half-filled for starting, empty for cold, a cross for failed. */
+/** Model markers: filled for running, half-filled for starting, empty for stopped, a cross for failed. */
 function modelMarkers(models, y) {
     const visible = models.slice(0, MAX_MODEL_MARKERS);
     const left = -(visible.length - 1) * 5;
@@ -179,5 +179,5 @@ export const legend = () => h("ul", { class: "legend", "aria-label": "Legend" },
     legendEntry("load", s("g", { class: "spot" },
         s("circle", { r: 6, class: "disc" }), s("path", { d: "M0-6a6 6 0 0 1 4.2 10.2", class: "load" }))),
     legendEntry("requests", s("g", { class: "wire" }, s("line", { x1: -8, x2: 8, "stroke-width": 4 }))),
-    Object.entries({ "model runs": "good", starts: "begins", cold: "idle", down: "bad" }).map(([name, style]) =>
+    Object.entries({ "model running": "good", starting: "begins", stopped: "idle", down: "bad" }).map(([name, style]) =>
         legendEntry(name, s("g", { class: "pips" }, modelMarker(style, 3)))));

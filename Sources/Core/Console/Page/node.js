@@ -45,7 +45,8 @@ function errorFrom(status, text, token, requestId) {
     let problem;
     try {
         const { error } = JSON.parse(text);
-        const message = error.code === "invalid_token" ? "This token is not known to this node, or has expired." : error.message;
+        const message = error.code === "invalid_token"
+            ? "This access token or API key is not known to this node, or has expired." : error.message;
         problem = new ApiError(status, message, { ...error, requestId });
     } catch {
         problem = new ApiError(status, proxyMessage(status));

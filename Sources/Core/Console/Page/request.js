@@ -64,7 +64,7 @@ export const request = {
                 ["Attempts", count(receipt.tries)], ["Rejected as full", count(receipt.bounces)],
                 ["Request id", h("code", {}, name)],
             ]),
-            receipt.decision?.steps.length > 0 && section("Its way", timeline(receipt.decision)),
+            receipt.decision?.steps.length > 0 && section("How it was routed", timeline(receipt.decision)),
             section("Candidates", candidates(
                 receipt.candidates, chosen && { site: chosen[0], node: chosen[1] }, "went here first")),
         ];

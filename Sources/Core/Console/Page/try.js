@@ -13,7 +13,7 @@ const route = response => Object.fromEntries((response.headers.get("x-mesh-route
 function describeRoute(response) {
     const site = response.headers.get("x-mesh-site");
     return [site && ["Ran at ", link(siteLink(site), site), `, because ${REASONS[route(response).reason] ?? "it was chosen"}. `],
-        link(`#/request/${encodeURIComponent(response.headers.get("x-request-id"))}`, "Its way")].flat().filter(Boolean);
+        link(`#/request/${encodeURIComponent(response.headers.get("x-request-id"))}`, "See how it was routed")].flat().filter(Boolean);
 }
 
 const model = h("select", { name: "model", required: true });

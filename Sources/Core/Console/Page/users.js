@@ -11,7 +11,7 @@ import { field, selectField, table } from "./parts.js";
  * @typedef {{ title: string, action: string, text: string, fields?: Node[], perform: (values: Record<string, string>) => unknown }} Dialog
  */
 
-const WAYS_IN = [["link", "a link that logs a browser in"], ["key", "an API key"]];
+const WAYS_IN = [["link", "a login link for their browser"], ["key", "an API key"]];
 const wayIn = () => selectField("They get", "way", WAYS_IN, "link");
 /** @param {User} user */
 const pathOf = user => `/mesh/users/${encodeURIComponent(user.name)}`;
@@ -27,7 +27,7 @@ async function letIn(path, body) {
     const warnings = made.warnings;
     return h("div", {},
         warnings.map(warning => h("p", { class: "notice" }, `Note: ${warning}.`)),
-        h("p", {}, made.link ? `Send ${made.name} this link. It works once, and expires ` : `Give ${made.name} this key. It expires `,
+        h("p", {}, made.link ? `Send ${made.name} this login link. It works once, and expires ` : `Give ${made.name} this key. It expires `,
             relativeTime(made.expiresAt), ". Copy it now:"),
         h("code", { class: "token" }, made.link ?? made.key),
         made.certificate && h("p", {}, `They must trust the certificate at ${made.api}/page/certificate. Its SHA-256 fingerprint is `,
@@ -67,8 +67,8 @@ const COLUMNS = [
     { title: "Browsers", isNumber: true, cell: user => count(user.logins) },
     { title: "Keys", isNumber: true, cell: user => count(user.keys) },
     { title: "Key last used", cell: user => user.keyLastUsedAt ? relativeTime(user.keyLastUsedAt) : "never" },
-    { title: "Unused link expires", cell: user => user.linkExpiresAt ? relativeTime(user.linkExpiresAt) : "–" },
-    { title: "", cell: user => [actionButton("New link", link(user)), " ", actionButton("Remove", remove(user))] },
+    { title: "Login link expires", cell: user => user.linkExpiresAt ? relativeTime(user.linkExpiresAt) : "–" },
+    { title: "", cell: user => [actionButton("New login link", link(user)), " ", actionButton("Remove", remove(user))] },
 ];
 
 export const users = {

@@ -8,7 +8,7 @@ export const REASONS = {
     only: "no other site could serve it",
     failover: "the previous site had failed",
     bounce: "the previous site was full",
-    direct: "its node is unavailable, but its endpoint accepts requests from this node",
+    direct: "its node is unavailable, but its Globus Compute endpoint accepts requests from this node",
     continued: "it continued an interrupted stream",
     pinned: "the request, or the model's policy, names it",
     hedged: "the first site was slow, so a hedged request was sent",

@@ -11,6 +11,6 @@ export function certificate() {
         h("p", {}, link(nodeURL("/page/certificate"), "Download this node's certificate"),
             ", and import it as an authority in your browser's settings, or in Keychain Access on a Mac. ",
             `It can vouch for ${root.names.join(", ")}, and for no other site. The lines on each model's page already contain it.`),
-        h("p", {}, "Its SHA-256 fingerprint, as your browser shows it, should be the one that came with your link: ",
+        h("p", {}, "Its SHA-256 fingerprint, as your browser shows it, should be the one that came with your login link: ",
             h("code", {}, root.sha256)));
 }

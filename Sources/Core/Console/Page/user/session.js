@@ -100,7 +100,7 @@ async function logIn(path, options, isLasting = false) {
 
 export function logInWithToken(token) {
     if (/^[\x21-\x7e]+$/.test(token)) return logIn("/page/session", { token });
-    session.problem = new Error("This is not a token: it has spaces or unusual characters. Copy it again.");
+    session.problem = new Error("This is not an access token or API key: it has spaces or unusual characters. Copy it again.");
     notifyWatchers();
 }
 

@@ -21,7 +21,7 @@ const tokenForm = isOnly => h("form", {
         event.preventDefault();
         logInWithToken(new FormData(event.currentTarget).get("token").trim());
     },
-}, h("div", { class: "long" }, field("Token or API key", "token", { type: "password", required: true })),
+}, h("div", { class: "long" }, field("Access token or API key", "token", { type: "password", required: true })),
 h("button", { class: isOnly ? "strong" : null }, "Log in"));
 
 const loginButton = login => link(nodeURL(withQuery("/login/page", { issuer: login.name })), `Log in with ${login.title}`, {
@@ -29,13 +29,13 @@ const loginButton = login => link(nodeURL(withQuery("/login/page", { issuer: log
 });
 
 const linkButton = () => [
-    h("p", {}, "Your link works once. It logs this browser in, so open it on the computer that you want to use."),
+    h("p", {}, "Your login link works once. It logs this browser in, so open it on the computer that you want to use."),
     h("p", { class: "buttons" }, h("button", { type: "button", class: "strong", onclick: logInWithLink }, "Log in")),
 ];
 
 const otherWaysIn = logins => logins.length
     ? [h("p", { class: "buttons" }, logins.map(loginButton)),
-        h("details", {}, h("summary", {}, "I have a token or an API key"), tokenForm(false))]
+        h("details", {}, h("summary", {}, "I have an access token or an API key"), tokenForm(false))]
     : tokenForm(true);
 
 function status(models) {
