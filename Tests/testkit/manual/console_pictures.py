@@ -47,10 +47,10 @@ class Site:
     carrier: str | None = None
 
 
-LOST = Site("riken", "chat-small", users=0)
+LOST = Site("riken", "translation", users=0, delay_seconds=0.14)
 SITES = [
-    Site("argonne", "chat-small", users=2),
-    Site("oakridge", "chat-large", users=6, delay_seconds=0.005),
+    Site("argonne", "chat", users=7),
+    Site("oakridge", "chat", users=6, delay_seconds=0.005),
     Site("cscs", "reasoning", users=2, answer_tokens=1500, delay_seconds=0.06),
     Site("frontier", "code", users=4, answer_tokens=400, carrier="nersc"),
     Site("nersc", "vision", users=0, delay_seconds=0.025),
@@ -104,17 +104,6 @@ def bounds(page: Page, selector: str) -> dict[str, float]:
 def save(page: Page, path: pathlib.Path, **clip: float) -> None:
     assert page.errors == [], page.errors
     path.write_bytes(base64.b64decode(page.call("Page.captureScreenshot", clip=clip)["data"]))
-
-
-def picture_overview(browser: Browser, folder: pathlib.Path, path: pathlib.Path) -> None:
-    with Mesh(ROOT / "topology/demo.json5", folder) as mesh:
-        api = mesh.node("argonne").api
-        page = open_console(browser, api, mesh.tokens["viewer"], WIDTH_PIXELS)
-        with traffic(api, mesh.tokens["user"], [("chat-small", 60)] * 6 + [("chat-large", 80)] * 7):
-            await_requests(page, sites=3, total=150)
-            page.wait("document.querySelector('h1').innerText === 'Nothing is wrong'", SECONDS)
-            save(page, path, x=0, y=0, width=WIDTH_PIXELS, height=bounds(page, ".beside")["bottom"] + 16, scale=1)
-        page.close()
 
 
 def picture_user_page(browser: Browser, folder: pathlib.Path, path: pathlib.Path) -> None:
@@ -202,7 +191,29 @@ def start_sites(stack: contextlib.ExitStack, folder: pathlib.Path) -> tuple[str,
     return f"http://{apis[SITES[0]]}", processes
 
 
-def picture_map(browser: Browser, folder: pathlib.Path, path: pathlib.Path) -> None:
+def picture_overview(browser: Browser, api: str, path: pathlib.Path) -> None:
+    page = open_console(browser, api, TOKENS["viewer"], WIDTH_PIXELS)
+    await_requests(page, sites=4, total=150)
+    page.wait("document.querySelector('h1').innerText === 'Nothing is wrong'", SECONDS)
+    # The picture ends below the map, between two of the requests beside it.
+    row_ends = page.evaluate(
+        "[...document.querySelectorAll('.latest li')].map(one => one.getBoundingClientRect().bottom)")
+    height = min(end for end in row_ends if end > bounds(page, ".legend")["bottom"])
+    save(page, path, x=0, y=0, width=WIDTH_PIXELS, height=height, scale=1)
+    page.close()
+
+
+def picture_map(browser: Browser, api: str, path: pathlib.Path) -> None:
+    page = open_console(browser, api, TOKENS["viewer"], MAP_PAGE_WIDTH_PIXELS)
+    page.wait("document.querySelector('.wire.down') !== null", SECONDS)
+    await_requests(page, sites=3, total=150)
+    box = bounds(page, ".map")
+    save(page, path, **{name: box[name] for name in ("x", "y", "width", "height")}, scale=1)
+    page.close()
+
+
+def picture_console(browser: Browser, folder: pathlib.Path, directory: pathlib.Path) -> None:
+    """Pictures the overview of a healthy mesh, and then its map with one site lost."""
     def running_models() -> int:
         answer = httpx.get(f"{api}/mesh/topology", headers={"Authorization": f"Bearer {TOKENS['viewer']}"})
         return sum(model["state"] == "running" for site in answer.json()["sites"] for model in site["models"])
@@ -210,22 +221,18 @@ def picture_map(browser: Browser, folder: pathlib.Path, path: pathlib.Path) -> N
     with contextlib.ExitStack() as stack:
         api, processes = start_sites(stack, folder)
         wait_for("the first site knows all models", lambda: running_models() == len(SITES), SECONDS)
-        processes[LOST].kill()
-        page = open_console(browser, api, TOKENS["viewer"], MAP_PAGE_WIDTH_PIXELS)
-        page.wait("document.querySelector('.wire.down') !== null", SECONDS)
         users = [(site.model, site.answer_tokens) for site in SITES for _ in range(site.users)]
         with traffic(api, TOKENS["user"], users):
-            await_requests(page, sites=3, total=150)
-            box = bounds(page, ".map")
-            save(page, path, **{name: box[name] for name in ("x", "y", "width", "height")}, scale=1)
-        page.close()
+            picture_overview(browser, api, directory / "console.png")
+        processes[LOST].kill()
+        with traffic(api, TOKENS["user"], users):
+            picture_map(browser, api, directory / "map.png")
 
 
 def main(directory: pathlib.Path) -> None:
     directory.mkdir(parents=True, exist_ok=True)
     with tempfile.TemporaryDirectory() as name, Browser(pathlib.Path(name, "chromium")) as browser:
-        picture_overview(browser, pathlib.Path(name), directory / "console.png")
-        picture_map(browser, pathlib.Path(name), directory / "map.png")
+        picture_console(browser, pathlib.Path(name), directory)
         pathlib.Path(name, "page").mkdir()
         picture_user_page(browser, pathlib.Path(name, "page"), directory / "page.png")
         pathlib.Path(name, "table").mkdir()
