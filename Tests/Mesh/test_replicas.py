@@ -115,6 +115,37 @@ def test_a_block_holds_everywhere_until_it_is_lifted_anywhere(site):
     assert first.ask(headers=bearer(key)).status_code == 200
 
 
+@contextlib.contextmanager
+def unwritable(database):
+    with contextlib.closing(sqlite3.connect(database, isolation_level=None, timeout=SECONDS)) as connection:
+        connection.execute("BEGIN IMMEDIATE")
+        yield
+
+
+@pytest.mark.parametrize(("withdrawal", "database"), [
+    ("revocation", "replicas.db"), ("removal", "users.db"), ("removal", "replicas.db"), ("block", "blocks.db")])
+def test_access_that_was_withdrawn_on_a_failing_disk_ends_everywhere_once_that_is_fixed(site, withdrawal, database):
+    first, second = site.nodes
+    key = new_person(first, "alice")
+    [listed] = operate(first, "GET", "/v1/keys?all=true")["data"]
+    method, path, body = {
+        "revocation": ("DELETE", f"/v1/keys/{listed['id']}", None),
+        "removal": ("DELETE", "/mesh/users/alice", None),
+        "block": ("POST", "/mesh/blocks", {"kind": "user", "subject": "alice", "reason": "a test"}),
+    }[withdrawal]
+
+    def is_refused(node):
+        return node.ask(headers=bearer(key)).status_code in (401, 403)
+
+    with unwritable(state_of(first) / database):
+        assert first.client.request(method, path, json=body, headers=OPERATOR).status_code == 503
+        assert is_refused(first) and not is_refused(second)
+    wait_for("the other replica refuses the key", lambda: is_refused(second), SECONDS)
+    second.kill()
+    first.restart()
+    assert is_refused(first)
+
+
 def test_a_user_has_one_private_cache(site, server):
     key = new_person(site.nodes[0], "alice")
     for headers in (bearer(key), None):

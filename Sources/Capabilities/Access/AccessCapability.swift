@@ -14,6 +14,10 @@ import Trust
 
 /// Access control for the node: API keys, logins, access rules, the operator's blocks, and the audit log's routes.
 package struct AccessCapability: Capability {
+    private static let saveInterval = Duration.seconds(2)
+    /// The audit log's actor for a change that was saved after its command had failed.
+    private static let retryActor = "this node"
+
     package let node: NodeContext
     package let access: NodeAccess
     let logins: LoginStates
@@ -41,6 +45,23 @@ package struct AccessCapability: Capability {
         registry.metrics.append {
             $0.gauge("meshnode_api_keys", "API keys stored at this node.", access.keys.list(of: nil).count)
         }
+    }
+
+    package func start() {
+        Task {
+            while true {
+                try? await Task.sleep(for: Self.saveInterval)
+                await saveWithdrawnAccess()
+            }
+        }
+    }
+
+    /// On a full disk, a revocation, removal or block holds only in this node's memory. Once it is saved, it outlasts a restart and
+    /// reaches the other replicas.
+    private func saveWithdrawnAccess() async {
+        await access.blocks.saveBlocks()
+        for user in await access.users.saveRemovals() { await endWork(of: user, by: Self.retryActor) }
+        for key in await access.keys.saveRevocations() { endWork(of: key, by: Self.retryActor) }
     }
 
     package var warnings: [String] {

@@ -364,16 +364,30 @@ extension KeyStore {
         else { return nil }
         // Update memory first: the key stops working now, even if the disk write fails.
         state.withLock { $0.remove(key) }
-        do throws(StorageError) {
-            try await records?.publish([APIKey.revocation(id: id)])
-            try await storage.remove([id])
-            state.withLock { $0.unsavedRevocations[id] = nil }
-        } catch {
+        do throws(StorageError) { try await saveRevocation(of: id) } catch {
             state.withLock { $0.unsavedRevocations[id] = key }
             log(.error, "the revocation of key \(id) could not be saved: \(error)")
-            throw .unsaved("the key is revoked until this node restarts, but that could not be saved", error)
+            throw .unsaved("the key is revoked only at this node, and only until it restarts", error)
         }
         return key
+    }
+
+    /// Tries again to save the revocations that hold only in memory.
+    ///
+    /// - Returns: the keys whose revocation is saved now.
+    package func saveRevocations() async -> [APIKey] {
+        var saved: [APIKey] = []
+        for key in state.withLock({ $0.unsavedRevocations.values }) {
+            do throws(StorageError) { try await saveRevocation(of: key.id) } catch { break }
+            saved.append(key)
+        }
+        return saved
+    }
+
+    private func saveRevocation(of id: String) async throws(StorageError) {
+        try await records?.publish([APIKey.revocation(id: id)])
+        try await storage.remove([id])
+        state.withLock { $0.unsavedRevocations[id] = nil }
     }
 }
 

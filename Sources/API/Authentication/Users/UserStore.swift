@@ -29,6 +29,8 @@ package actor UserStore {
     private let records: RecordLog?
     /// Users who are removed in memory but still in the database, by ID, so that the removal can be retried.
     var unsavedRemovals: [String: LocalUser] = [:]
+    /// Users whose removal has failed at some step, by ID. The other replicas may not know of it.
+    private var failedRemovals: [String: LocalUser] = [:]
 
     /// Opens the database. A damaged file is moved aside and logged.
     package init(
@@ -134,14 +136,36 @@ package actor UserStore {
         let unsaved = unsavedRemovals.values.first { $0.name == name.lowercased() || $0.id == name }
         guard let user = try user(meantBy: name) ?? unsaved else { return nil }
         let secrets = UserSecret.Kind.allCases.flatMap { self.secrets($0, of: user) }
-        try erase(user)
-        try await publish([LocalUser.removal(id: user.id)] + secrets.map { UserSecret.removal(digest: $0.digest.hex) })
+        do throws(APIError) {
+            try erase(user)
+            try await publish([LocalUser.removal(id: user.id)] + secrets.map { UserSecret.removal(digest: $0.digest.hex) })
+        } catch {
+            failedRemovals[user.id] = user
+            throw error
+        }
+        failedRemovals[user.id] = nil
         return user
+    }
+
+    /// Tries again to save the removals that have failed.
+    ///
+    /// - Returns: the users whose removal is saved now.
+    package func saveRemovals() async -> [LocalUser] {
+        var saved: [LocalUser] = []
+        for user in failedRemovals.values {
+            do throws(StorageError) {
+                try delete(user)
+                try await records?.publish([LocalUser.removal(id: user.id)])
+            } catch { break }
+            failedRemovals[user.id] = nil
+            saved.append(user)
+        }
+        return saved
     }
 
     private func erase(_ user: LocalUser) throws(APIError) {
         do throws(StorageError) { try delete(user) } catch {
-            throw unsaved("\(user.name) is locked out until this node restarts, but the removal could not be saved", error)
+            throw unsaved("\(user.name) is locked out only at this node, and only until it restarts", error)
         }
     }
 

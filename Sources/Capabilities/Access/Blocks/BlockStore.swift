@@ -9,6 +9,8 @@ import Trust
 /// This node's blocks. They take effect immediately and are persisted in `blocks.db`.
 package final class BlockStore: Sendable {
     private let state: Locked<[Block]>
+    /// Blocks that could not be saved or shared, by ID, each with its changes for the other replicas.
+    private let unsaved = Locked<[String: (block: Block, changes: [ReplicatedRecord])]>([:])
     /// The active blocks, as the rest of the node reads them.
     package let blocks: Blocks
     private let storage: BlockDatabase
@@ -66,8 +68,25 @@ package final class BlockStore: Sendable {
         // A block that has ended by this node's clock may still hold by the others'.
         let replaced = removed.filter { $0.isActive(nowSeconds: nowSeconds) }
         let changes = [block.record] + replaced.map(\.removal)
-        try await persist(block, replacing: removed, changes, "the block is active until this node restarts")
+        do throws(APIError) {
+            try await persist(block, replacing: removed, changes, "the block is active at this node until it restarts")
+        } catch {
+            unsaved.withLock { $0[block.id] = (block, changes.compactMap(\.self)) }
+            throw error
+        }
         return block
+    }
+
+    /// Tries again to save the blocks that hold only in memory. One that was lifted or replaced meanwhile stays so: the database no longer
+    /// expects it, and its removal wins at the replicas.
+    func saveBlocks() async {
+        for (block, changes) in unsaved.withLock({ $0.values }) {
+            do throws(StorageError) {
+                try await storage.writeIfUnwritten(block)
+                try await records?.publish(changes)
+            } catch { return }
+            unsaved.withLock { $0[block.id] = nil }
+        }
     }
 
     /// Lifts blocks. Writes to disk first, so that a lifted block never returns after a restart.
@@ -210,6 +229,13 @@ actor BlockDatabase {
             }
             throw error
         }
+    }
+
+    func writeIfUnwritten(_ block: Block) throws(StorageError) {
+        guard unwritten.contains(block.id) else { return }
+        try write(block, without: pendingDeletes.union([block.id]))
+        pendingDeletes = []
+        unwritten.remove(block.id)
     }
 
     private func write(_ added: Block?, without rows: Set<String>) throws(StorageError) {
