@@ -89,6 +89,11 @@ def deaths(prompt, count):
                                          outcome=Outcome.KILLED_SERVER) for number in range(count)))
 
 
+def pool_hangs(number):
+    """During that one of `deaths`."""
+    return fault(Kind.ENGINE_HANGS, "beta", 99, 105, model="pooled", server=f"pooled-{number}")
+
+
 def lost_with_servers(prompt, *causes):
     return add("executions", *(Execution(prompt, "beta", "pooled", "pooled-1", 100, 101, outcome=Outcome.SERVER_DIED,
                                          cause=cause) for cause in causes))
@@ -198,6 +203,8 @@ BROKEN = [
     ("each_line_has_one_result", [edit("results", words=words("b1-1", 0))]),
     ("each_line_has_one_result", [edit("results", 1, error="", words=words("b1-2", 0, 1))]),
     ("one_request_ends_two_servers_at_most", [*FATAL, deaths("r1", 3)]),
+    ("one_request_ends_two_servers_at_most", [*FATAL, deaths("r1", 4), pool_hangs(1)]),
+    ("one_request_ends_two_servers_at_most", [*FATAL, deaths("r1", 3), pool_hangs(0), pool_hangs(2)]),
     ("one_request_ends_two_servers_at_most", [*FATAL, deaths("r1", 5), fault(Kind.KILL, "alpha")]),
     ("one_request_ends_two_servers_at_most", [deaths("b1-2", 3)]),
     ("one_request_ends_two_servers_at_most", [*FATAL, deaths("r1", 3), fault(Kind.PARTITION, "alpha", peer="delta")]),
@@ -278,6 +285,7 @@ ALLOWED = {
     "a paused node is late": [request(ended=170), fault(Kind.PAUSE, "alpha", 150, 170)],
     "a busy machine is late": [request(ended=170), stall(10, 169)],
     "two servers die": [*FATAL, deaths("r1", 2)],
+    "a hang hides the cause of the second death": [*FATAL, deaths("r1", 3), pool_hangs(1)],
     "a killed entry forgets two deaths": [*FATAL, deaths("r1", 4), fault(Kind.KILL, "alpha")],
     "the last release ends three servers": [*FATAL, deaths("r1", 3), fault(Kind.OLD_RELEASE, "beta", 0, 200)],
     "a line meets two unrelated deaths": [GIVEN_UP, lost_with_servers("b1-1", "by r2", "by r3")],

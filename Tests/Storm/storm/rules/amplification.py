@@ -19,6 +19,7 @@ CONNECTIONS_PER_SLOT = 2
 SPARE_CONNECTIONS = 80
 #: A node looks at a silent server every 5 s, and may need some health checks to judge it.
 HUNG_SECONDS = FIRST_BYTE_SECONDS + 15
+HANGS = {Kind.SERVER_HANGS, Kind.ENGINE_HANGS}
 
 
 def deaths_by(evidence: Evidence, prompt: str) -> list[Execution]:
@@ -48,10 +49,17 @@ def faults_that_hide(evidence: Evidence, death: Execution, entry: str) -> list[F
     return [fault for fault in faults if fault.kind != Kind.PARTITION or {fault.site, fault.peer} == sites]
 
 
+def was_delayed_by_hang(evidence: Evidence, death: Execution) -> bool:
+    """A hang delays a suspect's crash until other suspects run beside it, so the node cannot tell which was the cause."""
+    hangs = evidence.faults(HANGS, [death.site], death.began, death.ended, death.model)
+    return any(hang.server == death.server for hang in hangs)
+
+
 def one_request_ends_two_servers_at_most(evidence: Evidence) -> Iterator[Violation]:
     for prompt in evidence.entries:
         deaths = deaths_by(evidence, prompt)
-        if len(deaths) > MAX_DEATHS * (1 + count_lapses(evidence, prompt)):
+        delayed = sum(was_delayed_by_hang(evidence, death) for death in deaths[1:-1])
+        if len(deaths) - delayed > MAX_DEATHS * (1 + count_lapses(evidence, prompt)):
             yield Violation(f"{prompt} ended {len(deaths)} servers", deaths[0].began, deaths[-1].ended, prompt)
 
 
@@ -99,7 +107,7 @@ def connections_match_slots(evidence: Evidence) -> Iterator[Violation]:
 
 def no_wait_at_a_hung_server(evidence: Evidence) -> Iterator[Violation]:
     for hang in evidence.history.faults:
-        if hang.kind not in (Kind.SERVER_HANGS, Kind.ENGINE_HANGS):
+        if hang.kind not in HANGS:
             continue
         for execution in evidence.history.executions:
             if (execution.site, execution.server) != (hang.site, hang.server) or execution.first_output < hang.ended:
