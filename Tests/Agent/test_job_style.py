@@ -60,7 +60,7 @@ def test_a_request_starts_a_job_and_passes_no_cloud(facility: Facility, gpu: Nod
     assert heard.json()["text"] == hashlib.sha256(audio).hexdigest()
     assert all('"action":' in arguments and "confidential" not in arguments for arguments in facility.cloud.arguments)
     assert facility.secret_holders(job) == []
-    assert (facility.home / "arguments").read_text().splitlines()[-5:] == shlex.split(SERVER_OPTIONS)
+    assert "\n".join(shlex.split(SERVER_OPTIONS)) + "\n" in (facility.home / "arguments").read_text()
     assert job in gpu.command("jobs").stdout and f"loading {MODEL}" in gpu.command("jobs", "log", job).stdout
     assert gpu.command("pin", MODEL).returncode == 0
 

@@ -55,7 +55,7 @@ def test_shared_and_own_jobs_answer_at_another_site():
         gpu.kill()
         gpu.start()
         job = ["--endpoint", endpoint, "--scheduler", "slurm", "--account", "0123", "--queue", "gpu",
-               "--environment", facility.home / "environment"]
+               "--environment", facility.home / "environment", "--mem", "1G"]
 
         operator = Operator(facility, gpu)
         operator.add("first", *job, "--shared-job", "a100", "--job-gpus", "1", "--gpus", "0.5")
