@@ -48,12 +48,12 @@ async def record_lags(lags: list[float]) -> None:
 
 
 async def perform(options: argparse.Namespace, work: str, router: str, seed: int, folder: pathlib.Path) -> Figures:
-    servers = [SteppingServer() for _ in range(options.servers)]
+    details = WORKS[work]
+    servers = [SteppingServer(details.hardware) for _ in range(options.servers)]
     with contextlib.ExitStack() as stack:
         stack.callback(release_ports)
         for server in servers:
             stack.callback((await server.start()).close)
-        details = WORKS[work]
         setup = Setup(options.program, [server.port for server in servers], details.limits, folder, stack,
                       details.model, details.entries)
         ports = await asyncio.to_thread(ROUTERS[router], setup)

@@ -12,9 +12,9 @@ import random
 import statistics
 import time
 import zlib
-from collections.abc import Awaitable, Callable, Coroutine
+from collections.abc import AsyncIterator, Awaitable, Callable, Coroutine
 
-from testkit.inference.stepping_engine import BYTES_PER_TOKEN
+from testkit.inference.stepping_engine import BYTES_PER_TOKEN, Hardware
 from testkit.inference.stepping_server import SteppingServer
 
 from .client import CHAT_USERS, USER_TOKENS, Answer, ask, call, chat_body, upload_rows
@@ -28,6 +28,11 @@ ROW_POLL_SECONDS = 0.1
 SCRIPT_REQUESTS = 256
 #: Under overload, an answer is good if it begins within this time.
 GOOD_SECONDS = 5
+#: The work `reasoning` has texts that are this many times shorter than real ones, so that a run takes minutes.
+REASONING_SHORTENING = 8
+#: With those texts, as many requests fit into the memory, and a step takes as long.
+REASONING_HARDWARE = Hardware(context_token_seconds=Hardware.context_token_seconds * REASONING_SHORTENING,
+                              memory_tokens=Hardware.memory_tokens // REASONING_SHORTENING)
 
 
 class Run:
@@ -99,15 +104,21 @@ def lognormal(draws: random.Random, median: float, sigma: float, most: int) -> i
     return max(int(min(draws.lognormvariate(math.log(median), sigma), most)), 2)
 
 
-async def questions(run: Run, per_second: float, seconds: float, median_tokens: int = 800) -> None:
-    """Single questions of forty users, at random times, whether or not earlier ones are answered."""
-    draws = run.draws("questions")
+async def arrivals(run: Run, draws: random.Random, per_second: float, seconds: float) -> AsyncIterator[int]:
+    """Yields the number of each request when it is due. The times are random."""
     moment = 0.0
     for number in itertools.count():
         moment += draws.expovariate(run.scaled(per_second))
         if moment > seconds:
             return
         await run.until(moment)
+        yield number
+
+
+async def questions(run: Run, per_second: float, seconds: float, median_tokens: int = 800) -> None:
+    """Single questions of forty users, whether or not earlier ones are answered."""
+    draws = run.draws("questions")
+    async for number in arrivals(run, draws, per_second, seconds):
         question = run.text(lognormal(draws, median_tokens, 0.9, 16_000), "question", number)
         user = 1 + number % CHAT_USERS
         run.spawn(run.ask("chat", user, ["Be helpful.", question], lognormal(draws, 170, 0.6, 800)))
@@ -142,6 +153,18 @@ async def prepare_batch(run: Run) -> Callable[[], Coroutine[None, None, object]]
 async def chat(run: Run) -> Figures:
     await questions(run, 8, 80)
     await run.until(85)
+    return {"chat": summary(run.answers["chat"])}
+
+
+async def reasoning(run: Run) -> Figures:
+    """Short questions with long and very unequal answers, at about the rate that the KV memory allows."""
+    draws = run.draws("problems")
+    requests = []
+    async for number in arrivals(run, draws, 36, 100):
+        problem = run.text(draws.uniform(20, 60), "problem", number)
+        asking = run.ask("chat", 1 + number % CHAT_USERS, ["Think.", problem], lognormal(draws, 450, 0.9, 2500))
+        requests.append(asyncio.create_task(asking))
+    await asyncio.gather(*requests)
     return {"chat": summary(run.answers["chat"])}
 
 
@@ -238,10 +261,12 @@ class Work:
     #: The routers, or the sites, at which requests enter.
     entries: int = 1
     is_sticky: bool = False
+    hardware: Hardware = dataclasses.field(default_factory=Hardware)
 
 
 WORKS = {
     "chat": Work(chat),
+    "reasoning": Work(reasoning, hardware=REASONING_HARDWARE),
     "rows": Work(rows),
     "batch": Work(batch),
     "heavy": Work(heavy),
