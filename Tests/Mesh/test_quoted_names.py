@@ -18,7 +18,8 @@ GENERATED = [f"docs/reference/{name}.md" for name in ("api", "commands", "metric
 #: These pages also describe the tests, benchmarks and scripts.
 DEVELOPER_PAGES = ("CONTRIBUTING.md", "README.md", "Benchmarks/README.md", "docs/serve/install.md",
                    "docs/assess/performance.md", "docs/assess/request-cost.md", "docs/assess/routing-results.md",
-                   "docs/assess/throughput.md", "docs/assess/load.md")
+                   "docs/assess/throughput.md", "docs/assess/load.md", "docs/assess/paper.md",
+                   "docs/assess/failures.md")
 #: Other programs' commands, and what test_guides.py checks.
 NOT_CHECKED = re.compile(r"(apt|curl|kubectl|make|openssl|perf|pip|swift|systemctl|meshnode) "
                          r"|(docs|deploy|scripts|topology|Benchmarks|Sources|Tests)/")
