@@ -1,4 +1,4 @@
-"""The steps that `meshnode demo` prints, and the README's request, work as they are pasted."""
+"""The steps that `meshnode demo` prints work as they are pasted."""
 
 import pathlib
 import re
@@ -10,7 +10,6 @@ import httpx
 import pytest
 
 from testkit.clients.tables import create, result_of, rows_of
-from testkit.manual.pages import PAGES
 from testkit.processes import descendants, wait_for, wait_until_gone
 from testkit.rigs.harness import PROGRAM
 
@@ -21,13 +20,6 @@ def paste(command: str) -> str:
     done = subprocess.run(["sh", "-c", command], capture_output=True, text=True, timeout=SECONDS)
     assert done.returncode == 0, done.stdout + done.stderr
     return done.stdout
-
-
-def request_of_readme(printed: str) -> str:
-    """With the port, token and model of the request that the demo has printed."""
-    port, token, model = re.search(r':(\d+)/v1/.*Bearer (\S+)".*"model":"(.*?)"', printed).groups()
-    text = "\n".join(line for _, line in PAGES["README.md"].example("curl").typed)
-    return text.replace("PORT", port).replace("TOKEN", token).replace("smollm2-135m-instruct", model)
 
 
 @pytest.mark.parametrize(("first", "other"), [("oakridge", "nersc"), ("nersc", "oakridge")])
@@ -48,7 +40,6 @@ def test_the_site_that_answered_is_killed_and_the_other_answers(tmp_path: pathli
             assert rows_of(result_of(client, created))[1][1:] in (["yes", ""], ["no", ""])
         ask, explain, kill, ask_again = re.findall(r"^# \d\..*\n(.*)$", output.read_text(), re.MULTILINE)
         assert f"X-Mesh-Site: {first}" in paste(ask.replace("curl ", f"curl -H 'Mesh-Site: {first}' ", 1))
-        assert re.search("^X-Mesh-Site: (oakridge|nersc)", paste(request_of_readme(ask)), re.MULTILINE)
         assert other in paste(explain)
         paste(kill)
         wait_for("the demo has noticed", lambda: re.search(f"node {first}/.* killed", output.read_text()), SECONDS)

@@ -56,7 +56,6 @@ USER_PAGES = {f"docs/{name}.md"
               for name in ("use/users", "use/requests", "use/batches", "use/tables", "reference/compatibility")}
 NOT_RUN = {
     "meshnode login": "run before all others",
-    "127.0.0.1:PORT": "against the demo: test_demo.py",
     "/eagle/batches": "on a cluster's own file system: test_first_batches.py",
 }
 
@@ -133,10 +132,10 @@ def test_examples(reader: Reader, name: str, marker: str, before: str, printed: 
 
 
 def test_every_example_is_run():
-    """Those for users, and each call of a node by curl. test_tutorials.py runs those of the tutorials."""
+    """Those for users, and each call of a node by curl. test_tutorials.py runs those of the README and the tutorials."""
     left = []
     for page in PAGES.values():
-        if page.name.startswith("docs/start/"):
+        if page.name == "README.md" or page.name.startswith("docs/start/"):
             continue
         markers = [*NOT_RUN, *(marker for name, marker, _, _ in EXAMPLES if page.name == f"docs/{name}.md")]
         for example in page.examples:
@@ -256,6 +255,11 @@ def test_the_generated_page_is_up_to_date(script: str, page: str):
     made = subprocess.run([sys.executable, ROOT / "scripts" / script, PROGRAM], capture_output=True, text=True, timeout=120)
     assert made.returncode == 0, made.stderr
     assert made.stdout == PAGES[f"docs/reference/{page}.md"].text
+
+
+def test_the_manual_stays_short():
+    """To make room, cut rules that only a test needs. Never compress a sentence."""
+    assert sum(len(page.text.split()) for page in PAGES.values() if page.name.startswith("docs/")) <= 100_000
 
 
 # The first level of scripts/test

@@ -1,13 +1,16 @@
-"""The tutorials of docs/start run as they are written, and print what they show.
+"""The README and the tutorials of docs/start run as they are written, and print what they show.
 
 Each test provides what its page says that the reader needs, and does what the page asks for outside its blocks.
 """
 
 import contextlib
+import json
+import pathlib
 import re
 import shlex
 import shutil
 import sys
+from collections.abc import Iterator
 
 import httpx
 import pytest
@@ -17,7 +20,7 @@ from testkit.manual.pages import PAGES
 from testkit.manual.tutorial import CTRL_D, Tutorial, matches, write_program
 from testkit.processes import wait_for
 from testkit.rigs.job_sites import SERVER
-from testkit.rigs.lab import OLLAMA_PORT, PORT, SECONDS, Machine, bearer
+from testkit.rigs.lab import OLLAMA_PORT, PORT, SECONDS, Machine, bearer, question
 from testkit.stand_ins.globus_emulation import emulation
 from testkit.stand_ins.model_hub import model_files, serving_hub
 from testkit.standalone import slurm_stand_in
@@ -30,6 +33,7 @@ PASSPHRASE = "a passphrase of the tests"
 API_CLIENT = "11111111-1111-4111-8111-111111111111"
 ACCOUNT = "22222222-2222-4222-8222-222222222222"
 ENDPOINT = "33333333-3333-4333-8333-333333333333"
+USER = {"sub": "55555555-5555-4555-8555-555555555555", "username": "alice@hpc.example"}
 #: The emulated cloud runs the endpoint's tasks, so this checks only what the agent gets. Tests/Agent has the real one.
 AGENT = f"""set -e
 case $1 in
@@ -76,8 +80,31 @@ def pasted(invitation: str) -> dict[str, str]:
     return {"": re.search(r"mnj1_\S+", invitation)[0] + "\n" + CTRL_D}
 
 
+def test_readme(tmp_path):
+    with Tutorial("README.md", tmp_path, "gpu1.lab.example", "gpu2.lab.example") as tutorial:
+        first, second = tutorial.machines.values()
+        start_server(tutorial, first, "ollama", "llama3.2:latest")
+        start_server(tutorial, second, "vllm", "qwen3-8b")
+        second.start("share")
+        invitation = tutorial.follow("federation invite")
+        tutorial.follow("federation join", pasted(invitation))
+        tutorial.follow()
+        # The page says that each machine's users can use both models.
+        wait_for("the offer", lambda: "qwen3-8b" in first.run("models"), SECONDS)
+        assert site_that_answers(first, "qwen3-8b") == "gpu2"
+        assert site_that_answers(second, "llama3.2") == "gpu1"
+
+
+def site_that_answers(machine: Machine, model: str) -> str:
+    key = machine.run("users", "add", "bob", "--key")
+    asked = machine.execute("curl", "-si", "--cacert", machine.shared / "api-root.pem", "-H", f"Authorization: Bearer {key}",
+                            "-d", json.dumps(question(model)), f"https://{machine.name}:{PORT}/v1/chat/completions")
+    assert asked.stdout.startswith("HTTP/1.1 200"), asked.stdout
+    return re.search(r"X-Mesh-Site: (\S+)", asked.stdout)[1]
+
+
 def test_first_request(tmp_path):
-    with Tutorial("first-request", tmp_path, "laptop.example.org", "inference.example.org") as tutorial:
+    with Tutorial("docs/start/first-request.md", tmp_path, "laptop.example.org", "inference.example.org") as tutorial:
         laptop, facility = tutorial.machines.values()
         start_server(tutorial, facility, "vllm", "llama-8b")
         facility.start("share", "--site", "north", "--listen-api", "0.0.0.0:443")
@@ -89,7 +116,7 @@ def test_first_request(tmp_path):
 
 
 def test_workstation(tmp_path):
-    with Tutorial("workstation", tmp_path, "gpu1.lab.example", "laptop.lab.example") as tutorial:
+    with Tutorial("docs/start/workstation.md", tmp_path, "gpu1.lab.example", "laptop.lab.example") as tutorial:
         workstation, laptop = tutorial.machines.values()
         start_server(tutorial, workstation, "ollama", "llama3.2:latest")
         tutorial.typed_instead["BOBS-API-KEY"] = re.search(r"mk_\S+", tutorial.follow("--key"))[0]
@@ -98,7 +125,7 @@ def test_workstation(tmp_path):
 
 
 def test_cluster(tmp_path):
-    with Tutorial("cluster", tmp_path, "login1.hpc.example", "gpu01.hpc.example") as tutorial:
+    with Tutorial("docs/start/cluster.md", tmp_path, "login1.hpc.example", "gpu01.hpc.example") as tutorial:
         login, compute = tutorial.machines.values()
         install_cluster(tutorial, login, compute)
         start_hugging_face(tutorial, login)
@@ -108,7 +135,7 @@ def test_cluster(tmp_path):
 
 
 def test_federation(tmp_path):
-    with Tutorial("federation", tmp_path, "hub.north.example", "gpu1.south.example") as tutorial:
+    with Tutorial("docs/start/federation.md", tmp_path, "hub.north.example", "gpu1.south.example") as tutorial:
         start_server(tutorial, tutorial.machines["gpu1"], "vllm", "llama-8b")
         prompts = ("root key: ", "repeat the passphrase: ")
         tutorial.follow("federation create", dict.fromkeys(prompts, PASSPHRASE + "\n"))
@@ -118,9 +145,11 @@ def test_federation(tmp_path):
         tutorial.follow()
 
 
-def test_globus(tmp_path):
+@contextlib.contextmanager
+def globus_tutorial(folder: pathlib.Path) -> Iterator[Tutorial]:
+    """Yields it after its last step."""
     hosts = ("gate.hpc.example", "login1.hpc.example", "gpu01.hpc.example", "hub.north.example")
-    with Tutorial("globus", tmp_path, *hosts) as tutorial:
+    with Tutorial("docs/start/globus.md", folder, *hosts) as tutorial:
         gate, login, compute, hub = tutorial.machines.values()
         hub.run("federation", "create", "science", "--site", "north", "--listen-mesh", f"{hub.host.address}:8201",
                 MESHNODE_PASSPHRASE=PASSPHRASE)
@@ -141,6 +170,23 @@ def test_globus(tmp_path):
         tutorial.follow("globus check")
         wait_for("the offer", lambda: first_offer(hub)["startsFor"] == ["north"], SECONDS)
         tutorial.follow()
+        yield tutorial
+
+
+def test_globus_and_first_facility(tmp_path):
+    with globus_tutorial(tmp_path) as tutorial:
+        gate = tutorial.machines["gate"]
+
+        def log_in(printed: str) -> str:
+            with gate.host.entered():
+                page = httpx.get(re.search(r"http\S+/authorize\S+", printed)[0], headers={"Accept": "application/json"})
+            assert page.is_success, page.text
+            return page.json()["code"] + "\n"
+
+        del tutorial.typed_instead["$MESHNODE_KEY"]
+        tutorial.continue_with("docs/start/first-facility.md")
+        tutorial.follow("meshnode login", {"paste the code": log_in})
+        tutorial.follow()
 
 
 def first_offer(hub: Machine) -> dict:
@@ -160,15 +206,16 @@ def start_globus(tutorial: Tutorial, gate: Machine, login: Machine) -> None:
                  "MESHNODE_JOBS": f"{login.home}/.meshnode/models", "MESHNODE_SERVERS": "none"}
     endpoint = {"id": ENDPOINT, "name": "meshnode-jobs", "environment": variables}
     with gate.host.entered():
-        cloud = tutorial.enter_context(emulation(gate.home.parent, clients=clients, endpoints=[endpoint]))
+        cloud = tutorial.enter_context(emulation(gate.home.parent, clients=clients, endpoints=[endpoint], users=[USER]))
     tutorial.typed_instead["globus setup"] = f"globus setup --auth-url {cloud.url}"
 
 
 def test_every_tutorial_is_short_and_has_a_test():
+    tests = pathlib.Path(__file__).read_text()
     for page in PAGES.values():
-        if page.name.startswith("docs/start/"):
+        if page.name == "README.md" or page.name.startswith("docs/start/"):
             assert len(page.text.split()) <= MOST_WORDS, page.name
-            assert f"test_{page.path.stem.replace('-', '_')}" in globals(), page.name
+            assert re.search(rf'(Tutorial|continue_with)\("{page.name}"', tests), page.name
 
 
 @pytest.mark.parametrize(("shown", "is_match"), [

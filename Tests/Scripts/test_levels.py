@@ -9,6 +9,7 @@ import yaml
 from checkout import ROOT, Checkout
 
 from testkit.levels import FIRST_LEVEL_LIST, higher_needs, read_first_level
+from testkit.manual.pages import PAGES
 
 # It skips or fails if the variable SKIP or FAIL occurs in its command line.
 PART = """#!/bin/sh
@@ -67,6 +68,16 @@ def test_the_first_level_runs_the_listed_meshes_and_ends_with_what_it_left_out(p
     assert [line.split(":")[0].strip() for line in left_out(output).splitlines()] == [
         "[2] test_x.py", "the mesh tests that Tests/Mesh/first_level.txt does not name",
         "scripts/test --all", "scripts/test --long"]
+
+
+def test_the_readmes_first_commands_install_start_the_demo_and_test(project: Checkout, tmp_path):
+    project.write_program(project.stand_ins / "strip", "#!/bin/sh\n")
+    for name in ("README.md", "docs/README.md", "deploy/a.yaml", "topology/a.json5"):
+        project.write(name, "")
+    output = project.run("sh", "-ec", PAGES["README.md"].example("make install").text, HOME=str(tmp_path))
+    assert (tmp_path / ".local/bin/meshnode").exists()
+    assert "meshnode demo\n" in output
+    assert mesh_call(project)
 
 
 def test_the_first_level_builds_as_the_demo_does(project: Checkout):

@@ -19,8 +19,8 @@ from testkit.rigs.harness import PROGRAM, Mesh
 
 MODEL = "smollm2-135m-instruct"
 #: The other models that examples name.
-ALIASES = ["chat", "m", "llama-8b", "llama-3.3-70b", "meta-llama/Meta-Llama-3.1-8B-Instruct"]
-ADDRESSES = r"http://127\.0\.0\.1:(\d+|PORT)|https://(NODE|\w+\.example\.org)"
+ALIASES = ["chat", "m", "llama3.2", "llama-8b", "llama-3.3-70b", "meta-llama/Meta-Llama-3.1-8B-Instruct"]
+ADDRESSES = r"http://127\.0\.0\.1:\d+|https://(NODE|\$\(hostname\):\d+|\w+\.example\.org)"
 MESSAGES = '[{"role": "user", "content": "Hello."}]'
 #: What pages have said before their Python examples.
 PYTHON_START = f"""
@@ -71,11 +71,12 @@ def simulated(tmp_path_factory: pytest.TempPathFactory) -> Iterator[str]:
         yield url
 
 
-def run_example(sites: Mesh, home: pathlib.Path, page: str, marker: str, then: str = "") -> str:
+def run_example(sites: Mesh, home: pathlib.Path, page: str, marker: str, then: str = "",
+                commands: slice = slice(None)) -> str:
     """Runs an example with the reader's own address and token, and returns what it prints."""
     example = PAGES[page].example(marker)
     url, token = sites.node("argonne").api, sites.tokens["user"]
-    text = "\n".join([*(line for _, line in example.typed), then])
+    text = "\n".join([*(line for _, line in example.typed[commands]), then])
     text = re.sub(ADDRESSES, url, text).replace("[…]", MESSAGES)
     text = re.sub(r"(?<=Bearer )TOKEN", token, text)
     command = {
@@ -91,10 +92,9 @@ def run_example(sites: Mesh, home: pathlib.Path, page: str, marker: str, then: s
 
 
 def test_the_readmes_curl_line(sites: Mesh, tmp_path: pathlib.Path):
-    printed = run_example(sites, tmp_path, "README.md", "curl -i")
-    head, _, body = printed.partition("\n\n")
-    assert head.startswith("HTTP/1.1 200 OK\n") and "\nX-Mesh-Site: oakridge" in head, printed
-    assert json.loads(body)["usage"]["completion_tokens"] > 0
+    # test_tutorials.py runs the whole example. Here the address has no TLS, so curl does not read the certificate.
+    printed = run_example(sites, tmp_path, "README.md", "curl ", commands=slice(-1, None))
+    assert json.loads(printed)["usage"]["completion_tokens"] > 0
 
 
 # Most set no limit on the answer, and the small model may fill its context.

@@ -1,8 +1,8 @@
-"""Follows a tutorial of docs/start in terminals, on machines that have the page's host names and ports.
+"""Follows a tutorial in terminals, on machines that have the page's host names and ports.
 
 A block belongs to the machine whose name last stood in bold. A `console` block has commands after `$ `, each with all
 that it prints: `…` stands for a part of a line, or by itself for any lines. A `python` block is saved as a file, under
-the name that last stood in backticks.
+the name that last stood in backticks. An `sh` block runs the project's own scripts, which Tests/Scripts covers.
 """
 
 import contextlib
@@ -19,7 +19,7 @@ import subprocess
 import sys
 import termios
 import threading
-from collections.abc import Iterator
+from collections.abc import Callable, Iterator, Mapping
 
 from testkit.manual.pages import BLOCK, CODE, PAGES, Page
 from testkit.processes import POLL_SECONDS, TimedOut, wait_for
@@ -37,6 +37,9 @@ REPEATED = ("meshnode models", "meshnode jobs")
 #: Wide enough that the length of a temporary folder's name never wraps a line.
 TERMINAL_SIZE = (50, 1000)
 CTRL_D = "\x04"
+
+#: What to type, by prompt. A function makes its reply from what the command has printed so far.
+Replies = Mapping[str, str | Callable[[str], str]]
 
 
 @dataclasses.dataclass(frozen=True)
@@ -57,7 +60,7 @@ def read_steps(page: Page, machines: list[str]) -> Iterator[Step]:
             assert block[2].startswith("$ "), f"{place}: the block must begin with a command"
             for found in COMMAND.finditer(block[2]):
                 yield Step(page.place(block.start(2) + found.start()), machine, found[1], found[2])
-        else:
+        elif block[1] != "sh":
             name = CODE.findall(before)[-1]
             assert block[1] == "python" and name.endswith(".py"), f"{place}: neither a console block nor a named script"
             yield Step(place, machine, f"printf %s {shlex.quote(block[2])} >{name}")
@@ -81,7 +84,7 @@ def write_program(path: pathlib.Path, script: str) -> None:
 class Terminal:
     """One command on a pseudo-terminal, since the program asks questions only there. Exported variables outlast it."""
 
-    def __init__(self, machine: Machine, command: str, replies: dict[str, str]):
+    def __init__(self, machine: Machine, command: str, replies: Replies):
         self.received, self.replies = b"", dict(replies)
         self.screen, device = os.openpty()
         fcntl.ioctl(device, termios.TIOCSWINSZ, struct.pack("2H4x", *TERMINAL_SIZE))
@@ -102,7 +105,9 @@ class Terminal:
         with contextlib.suppress(OSError):
             while True:
                 for prompt in [prompt for prompt in self.replies if prompt in self.text]:
-                    os.write(self.screen, self.replies.pop(prompt).encode())
+                    reply = self.replies.pop(prompt)
+                    typed = reply(self.text) if callable(reply) else reply
+                    os.write(self.screen, typed.encode())
                 has_ended = self.process.poll() is not None
                 if select.select([self.screen], [], [], POLL_SECONDS)[0]:
                     self.received += os.read(self.screen, 65536)
@@ -121,10 +126,10 @@ class Terminal:
 class Tutorial(contextlib.ExitStack):
     """Fails at its end if a step of the page has not run."""
 
-    def __init__(self, name: str, folder: pathlib.Path, *host_names: str):
+    def __init__(self, page: str, folder: pathlib.Path, *host_names: str):
         super().__init__()
         names = [host_name.partition(".")[0] for host_name in host_names]
-        self.steps = list(read_steps(PAGES[f"docs/start/{name}.md"], names))
+        self.steps = list(read_steps(PAGES[page], names))
         #: What is typed in place of the page's words, such as a secret.
         self.typed_instead: dict[str, str] = {}
         #: What the page shows in place of printed words, such as the home directory.
@@ -147,7 +152,10 @@ class Tutorial(contextlib.ExitStack):
         super().__exit__(*error)
         assert error[0] or not self.steps, f"not run: {[step.place for step in self.steps]}"
 
-    def follow(self, through: str | None = None, replies: dict[str, str] | None = None) -> str:
+    def continue_with(self, page: str) -> None:
+        self.steps += read_steps(PAGES[page], list(self.machines))
+
+    def follow(self, through: str | None = None, replies: Replies | None = None) -> str:
         """Runs the next steps, through the command with these words or to the end. Returns the last one's output.
 
         `replies` has what to type into that last command, by prompt. The reply to "" is typed at once.
@@ -159,14 +167,14 @@ class Tutorial(contextlib.ExitStack):
                 return self.take(step, replies or {})
             self.take(step, {})
 
-    def take(self, step: Step, replies: dict[str, str]) -> str:
+    def take(self, step: Step, replies: Replies) -> str:
         if step.command.startswith(STARTS_NODE):
             return self.start_node(step)
         if step.command.startswith(REPEATED):
             return wait_for(step.command, lambda: self.run(step, replies), SECONDS)
         return self.run(step, replies)
 
-    def run(self, step: Step, replies: dict[str, str]) -> str:
+    def run(self, step: Step, replies: Replies) -> str:
         command = replaced(step.command, self.typed_instead)
         terminal = Terminal(self.machines[step.machine], command, replies)
         with contextlib.closing(terminal), contextlib.suppress(subprocess.TimeoutExpired):
