@@ -237,10 +237,17 @@ def test_requests_leave_an_engine_that_hangs_behind_a_passing_health_check(start
     os.kill(engine, signal.SIGSTOP)
     try:
         assert httpx.get(f"{vllm.url}/health").is_success
-        with ThreadPoolExecutor(4) as pool:
-            answers = pool.map(lambda text: mesh.ask(CHAT, request(CHAT, text=text, stream=True), at="b"), "abcd")
-            assert [streamed_text(answer.text) for answer in answers] == ["One two"] * 4
-        assert "is ejected" in mesh.node_log(mesh.node("b")) and mesh.slots("b") == 4
+        asked = []
+
+        def ask_until_ejected() -> bool:
+            """The spare answers at once, so it may get all four."""
+            with ThreadPoolExecutor(4) as pool:
+                asked.extend(pool.submit(mesh.ask, CHAT, request(CHAT, text=text, stream=True), at="b") for text in "abcd")
+            return mesh.slots("b") == 4
+
+        wait_for("vLLM is ejected", ask_until_ejected, SECONDS)
+        assert {streamed_text(future.result().text) for future in asked} == {"One two"}
+        wait_for("the log says so", lambda: "is ejected" in mesh.node_log(mesh.node("b")), SECONDS)
     finally:
         os.kill(engine, signal.SIGCONT)
     wait_for("vLLM is back", lambda: mesh.ask(CHAT, request(CHAT), at="b") and mesh.slots("b") == 8, SECONDS)
