@@ -55,6 +55,18 @@ def test_no_job_goes_around_one_that_is_requeued_and_held(slurm, tmp_path):
         assert slurm.queue() == {job: "RUNNING"} and {start["job"] for start in sites.starts()} == {job}
 
 
+def test_a_hold_outlasts_a_moment_without_requests(slurm, tmp_path):
+    with open_sites(slurm, tmp_path, [tenant(tmp_path, "m")]) as sites:
+        sites.answer("m")
+        [job] = slurm.queue()
+        slurm.run("scontrol", "requeuehold", job)
+        for words in ("job requeued", "it ended with its job"):
+            wait_for(words, lambda words=words: words in sites.gpu.log, SECONDS)
+        wait_for("users read why", lambda: "its job is held" in refusal(sites.gpu, "m"), SECONDS)
+        wait_for("only the held job is left", lambda: slurm.queue() == {job: "PENDING"}, SECONDS)
+        slurm.run("scancel", job)
+
+
 def test_a_step_ends_before_its_gpus_are_given_again(slurm, tmp_path):
     # Without the mark, only Slurm knows which processes are the server's.
     wrapper = tmp_path / "wrapper"

@@ -49,7 +49,10 @@ struct JobCount: Sendable {
         }
         spareJobs.note(needed: enough, of: demand.count, now: now)
         // A job that has not started costs nothing to give up, and one that ends needs no successor.
-        let isUnstarted = !hasServers && !round.allocations.contains { $0.job.isLive && !$0.run.isEnding }
+        let isRunning = round.allocations.contains { $0.job.isLive && !$0.run.isEnding }
+        // The models of a requeued job want new servers only after a moment. A new job would lose its place, or go around a hold.
+        let isRequeued = round.jobs.memory.jobs.contains { $0.isLive && $0.run == nil && $0.charge != nil }
+        let isUnstarted = !hasServers && !isRunning && !isRequeued
         guard let count = isUnstarted ? enough : spareJobs.countToKeep(now: now) else { return }
         demand.count = count
         demand.reason = count > 0 ? "the models in use fit into fewer jobs" : "no model is loaded"
