@@ -1,4 +1,4 @@
-"""Chat at a site of three replicas behind nginx, while each replica restarts. The servers are stand-ins. One JSON line a run."""
+"""Chat at three replicas behind nginx, while each restarts. The servers are stand-ins. One JSON line a run."""
 
 from __future__ import annotations
 

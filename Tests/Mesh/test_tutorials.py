@@ -97,8 +97,9 @@ def test_readme(tmp_path):
 
 def site_that_answers(machine: Machine, model: str) -> str:
     key = machine.run("users", "add", "bob", "--key")
-    asked = machine.execute("curl", "-si", "--cacert", machine.shared / "api-root.pem", "-H", f"Authorization: Bearer {key}",
-                            "-d", json.dumps(question(model)), f"https://{machine.name}:{PORT}/v1/chat/completions")
+    asked = machine.execute("curl", "-si", f"https://{machine.name}:{PORT}/v1/chat/completions",
+                            "--cacert", machine.shared / "api-root.pem", "-H", f"Authorization: Bearer {key}",
+                            "-d", json.dumps(question(model)))
     assert asked.stdout.startswith("HTTP/1.1 200"), asked.stdout
     return re.search(r"X-Mesh-Site: (\S+)", asked.stdout)[1]
 

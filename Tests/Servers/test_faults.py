@@ -242,7 +242,8 @@ def test_requests_leave_an_engine_that_hangs_behind_a_passing_health_check(start
         def ask_until_ejected() -> bool:
             """The spare answers at once, so it may get all four."""
             with ThreadPoolExecutor(4) as pool:
-                asked.extend(pool.submit(mesh.ask, CHAT, request(CHAT, text=text, stream=True), at="b") for text in "abcd")
+                for text in "abcd":
+                    asked.append(pool.submit(mesh.ask, CHAT, request(CHAT, text=text, stream=True), at="b"))
             return mesh.slots("b") == 4
 
         wait_for("vLLM is ejected", ask_until_ejected, SECONDS)

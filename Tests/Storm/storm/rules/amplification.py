@@ -50,7 +50,7 @@ def faults_that_hide(evidence: Evidence, death: Execution, entry: str) -> list[F
 
 
 def was_delayed_by_hang(evidence: Evidence, death: Execution) -> bool:
-    """A hang delays a suspect's crash until other suspects run beside it, so the node cannot tell which was the cause."""
+    """A hang delays a suspect's crash until other suspects run beside it, so the node cannot tell the cause."""
     hangs = evidence.faults(HANGS, [death.site], death.began, death.ended, death.model)
     return any(hang.server == death.server for hang in hangs)
 
