@@ -4,6 +4,8 @@ import Glibc
 
 /// Opens the databases that hold a node's state.
 public enum DatabaseFile {
+    private static let auxiliarySuffixes = ["-wal", "-shm", "-journal"]
+
     /// Opens a file with mode 0600, checks its integrity and migrates its schema. A corrupt file, or a directory at the path, is moved to
     /// `PATH.damaged-TIME` and a new file is created, so that the node can still start. A backup (`MigrationBackup`) is made before migrating.
     ///
@@ -14,9 +16,6 @@ public enum DatabaseFile {
     public static func open(
         _ path: String, migrations: [String], nowSeconds: UInt64
     ) throws(StorageError) -> Database {
-        // On a full disk a new file stays empty, and must not look corrupt at the next start.
-        let isNew = access(path, F_OK) != 0
-        defer { if isNew, isEmpty(path) { unlink(path) } }
         do throws(StorageError) {
             try rejectEmpty(path)
             try ensurePrivateFile(path)
@@ -53,9 +52,26 @@ public enum DatabaseFile {
             guard chmod(path, 0o600) == 0 else { throw .fileOperation("protect", path) }
             return
         }
-        let descriptor = Glibc.open(path, O_CREAT | O_EXCL | O_RDWR | O_CLOEXEC, 0o600)
+        try create(path)
+    }
+
+    /// The file gets its name only once it has a header. An empty file, as a crash or a full disk would leave it, counts as damaged.
+    private static func create(_ path: String) throws(StorageError) {
+        let draft = path + ".new"
+        func removeDraft() { for suffix in [""] + auxiliarySuffixes { unlink(draft + suffix) } }
+        removeDraft()
+        defer { removeDraft() }
+        let descriptor = Glibc.open(draft, O_CREAT | O_EXCL | O_RDWR | O_CLOEXEC, 0o600)
         guard descriptor >= 0 else { throw .fileOperation("make", path) }
         close(descriptor)
+        try writeHeader(draft)
+        // SQLite would apply the log of a database that someone has removed.
+        for suffix in auxiliarySuffixes { unlink(path + suffix) }
+        guard rename(draft, path) == 0 else { throw .fileOperation("make", path) }
+    }
+
+    private static func writeHeader(_ path: String) throws(StorageError) {
+        try Database(path: path).execute("PRAGMA journal_mode=WAL")
     }
 
     private static func openAndMigrate(
@@ -119,7 +135,7 @@ public enum DatabaseFile {
         }
         guard rename(path, damagedPath) == 0 else { throw .fileOperation("set aside", path) }
         // These belong to the corrupt file and would corrupt the new one.
-        for suffix in ["-wal", "-shm", "-journal"] where access(path + suffix, F_OK) == 0 {
+        for suffix in auxiliarySuffixes where access(path + suffix, F_OK) == 0 {
             rename(path + suffix, damagedPath + suffix)
         }
         try ensurePrivateFile(path)

@@ -91,6 +91,26 @@ func aDamagedFileIsSetAside(_ kind: String) throws {
     #expect(folder.mode(folder.file) == 0o600)
 }
 
+/// A crash while the file was made leaves only its draft. The log is that of a database which someone has removed.
+@Test func aNewFileIgnoresWhatWasLeftBehind() throws {
+    let folder = try Folder()
+    let log = URL(fileURLWithPath: folder.file + "-wal")
+    let oldLog: Data
+    do {
+        let old = try DatabaseFile.open(folder.file, migrations: tables, nowSeconds: 1)
+        try insert("old", 1, old)
+        oldLog = try Data(contentsOf: log)
+        _ = try names(old)
+    }
+    try FileManager.default.removeItem(atPath: folder.file)
+    try oldLog.write(to: log)
+    try Data().write(to: URL(fileURLWithPath: folder.file + ".new"))
+    let database = try DatabaseFile.open(folder.file, migrations: tables, nowSeconds: 2)
+    #expect(database.damagedFile == nil)
+    #expect(try names(database).isEmpty)
+    #expect(!folder.names.contains { $0.contains(".new") })
+}
+
 @Test func aDirectoryInItsPlaceIsSetAsideWithAllInIt() throws {
     let folder = try Folder()
     try FileManager.default.createDirectory(atPath: folder.file + "/inner", withIntermediateDirectories: true)
