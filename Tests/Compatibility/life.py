@@ -233,7 +233,7 @@ class Walk:
                 lab.use_model_of(other.lab)
                 site.answers += 1
         rows = lab.request("/v1/usage?by=model").json()["rows"]
-        assert sum(row["requests"] for row in rows) == site.answers
+        assert sum(row["requests"] for row in rows) == site.answers, f"{site}: {site.answers} answers, but {rows}"
 
     def load_model(self, owner: Site, guest: Site) -> None:
         """The release loads no model for a linked site, so one of its own users does."""

@@ -38,6 +38,19 @@ def test_a_short_walk(labs, released_programs):
         walk.step()
 
 
+def test_usage_counts_once_after_a_linked_site_changes_its_federation(labs):
+    walk = Walk(labs, PROGRAM, seed=1)
+    ada, bohr, curie = walk.sites
+    walk.take(walk.link, bohr, ada)
+    walk.take(walk.link, bohr, curie)
+    walk.take(walk.restore, bohr)
+    walk.take(walk.join, curie, ada)
+    periods = bohr.lab.shared / "state/usage-lost.json"
+    new_name = f"{ada.federation}:{curie.name}/"
+    wait_for("the usage is restored", lambda: new_name in periods.read_text().replace("\\", ""), SECONDS)
+    walk.check(bohr)
+
+
 @pytest.mark.long
 @pytest.mark.timeout(900)
 def test_a_long_walk(labs, released_programs, seed):

@@ -1,3 +1,4 @@
+import Base
 import Selection
 import Storage
 
@@ -219,6 +220,8 @@ extension AccountStore {
                     try Self.compare(ours, row, database, me: me, now: now, isAgreed: state == .agreed, &tally)
                 } else if Int64(clamping: row.at) < oldest || row.at < spans[0].startedAt {
                     replies.append(ReconciliationReply(.forgotten))
+                } else if try Self.isRecordedUnderFormerName(row, database, me: me) {
+                    replies.append(ReconciliationReply(.forgotten))
                 } else if let adopted = try Self.adopt(row, spans, database, me: me) {
                     replies.append(ReconciliationReply(.known, adopted))
                     tally.adopted += 1
@@ -254,6 +257,25 @@ extension AccountStore {
         var rows = try database.statement(findSQL)
         try bindPrimaryKey(of: row, &rows)
         return try rows.step() ? (Self.row(rows, from: 1), AccountState(rawValue: rows.integer(0))) : nil
+    }
+
+    /// Whether this node has the request, but from before the linked peer changed its federation. The peer has stored it without a
+    /// federation, and so reports as `south:lab/n1` what this node has recorded for `north:lab/n1`.
+    static func isRecordedUnderFormerName(_ row: AccountRow, _ database: borrowing Database, me: String) throws(StorageError)
+        -> Bool
+    {
+        guard let peer = row.entry == me ? row.server : row.entry, let colon = peer.firstIndex(of: ":") else { return false }
+        func isFormerName(_ name: String?) -> Bool { name != peer && name?.hasSuffix(peer[colon...]) == true }
+        var isFound = false
+        var rows = try database.statement("SELECT peer FROM accounts WHERE requestId = ?1")
+        try rows.bind(1, row.requestID)
+        while try rows.step() { isFound = isFound || isFormerName(rows.text(0)) }
+        guard !isFound, let number = RequestNumber(row.requestID) else { return isFound }
+        try AccountGroups.read(idsIn: number.milliseconds...number.milliseconds, database) { (group) throws(StorageError) in
+            guard isFormerName(group.parties.peer) else { return }
+            try group.read(database) { isFound = isFound || $0.number == number }
+        }
+        return isFound
     }
 
     /// Adopts a peer's record of a request that is missing here, if the record is plausible.

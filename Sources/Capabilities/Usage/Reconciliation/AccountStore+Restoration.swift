@@ -168,6 +168,7 @@ extension AccountStore {
             var unclearDays: Set<UInt64> = []
             for row in rows where !grouped.contains(row) {
                 guard try Self.find(row, database) == nil else { continue }
+                guard try !Self.isRecordedUnderFormerName(row, database, me: me) else { continue }
                 if Int64(clamping: row.at) < oldest {
                     unclearDays.insert(row.at / AccountTables.dayMilliseconds)
                 } else if row.inputTokens + row.outputTokens > Self.maxAdoptedTokens {
