@@ -385,8 +385,10 @@ extension KeyStore {
     }
 
     private func saveRevocation(of id: String) async throws(StorageError) {
-        try await records?.publish([APIKey.revocation(id: id)])
-        try await storage.remove([id])
+        try await concurrently { () throws(StorageError) in
+            try await records?.publish([APIKey.revocation(id: id)])
+            try await storage.remove([id])
+        }
         state.withLock { $0.unsavedRevocations[id] = nil }
     }
 }
