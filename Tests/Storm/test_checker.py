@@ -245,9 +245,6 @@ BROKEN = [
     ("quotas_hold", [limited(REQUESTS_PER_MINUTE + 1), fault(Kind.PARTITION, "alpha", peer="beta")]),
     ("accounts_agree", [DIFFERENT_BOOKS]),
     ("accounts_agree", [DIFFERENT_BOOKS, edit("books", disputes=["beta"])]),
-    ("accounts_agree", [DIFFERENT_BOOKS, fault(Kind.CLOCK_STEP, "alpha", detail="+120 s")]),
-    ("accounts_agree", [DIFFERENT_BOOKS, edit("books", disputes=["beta"]),
-                        fault(Kind.CLOCK_STEP, "beta", detail="+120 s")]),
     ("accounts_agree", [DIFFERENT_BOOKS, fault(Kind.CLOCK_STEP, "alpha", detail="-10 s")]),
     ("accounts_agree", [DIFFERENT_BOOKS, fault(Kind.CLOCK_STEP, "alpha", 50, 60, detail="-120 s")]),
     ("accounts_agree", [edit("books", 1, served={"alpha": [3, 0, 30, 9]}),
@@ -337,8 +334,6 @@ ALLOWED = {
     "a clock that is set renews a quota": [
         limited(REQUESTS_PER_MINUTE + 1), fault(Kind.CLOCK_STEP, "beta", 70, 75, detail="+120 s")],
     "a request is older than the accounts": [DIFFERENT_BOOKS, fault(Kind.CLOCK_STEP, "alpha", detail="-120 s")],
-    "a site whose clock has leapt ahead lists a dispute alone": [
-        DIFFERENT_BOOKS, edit("books", disputes=["beta"]), fault(Kind.CLOCK_STEP, "alpha", detail="+120 s")],
     "both sites list a dispute": [DIFFERENT_BOOKS, edit("books", disputes=["beta"]),
                                   edit("books", 1, disputes=["alpha"])],
     "a kill loses the last record": [edit("books", requests_by_user={}), fault(Kind.KILL, "alpha", 101.01, 105)],

@@ -40,7 +40,7 @@ def common_settings() -> Settings:
         "modelGroups": {topology.GROUP: list(topology.GROUP_MEMBERS)},
         # So little is kept that the databases reach their final size within minutes.
         "receipts": {"recentCount": 64, "keptCount": 20, "recordCount": 100},
-        "accounts": {"requestCount": 1000, "reconcileSeconds": 2, "disputeSeconds": topology.DISPUTE_SECONDS},
+        "accounts": {"requestCount": 1000, "reconcileSeconds": 2, "disputeSeconds": 20},
         "responses": {"store": True, "countPerUser": 20},
         "models": [],
     }

@@ -40,7 +40,6 @@ BATCH_USER = "bulk"
 #: Has a quota that all sites share.
 LIMITED_USER = "limited"
 REQUESTS_PER_MINUTE = 8
-DISPUTE_SECONDS = 20
 #: What the servers count for any prompt.
 PROMPT_TOKENS = 10
 #: May send data only to some sites.

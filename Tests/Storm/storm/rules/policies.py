@@ -7,7 +7,7 @@ import itertools
 from collections.abc import Iterator
 
 from ..history import NEVER, Kind, Place
-from ..topology import DATA_TOKENS, DISPUTE_SECONDS, LIMITED_USER, PROMPT_TOKENS, REQUESTS_PER_MINUTE, SITES, USERS
+from ..topology import DATA_TOKENS, LIMITED_USER, PROMPT_TOKENS, REQUESTS_PER_MINUTE, SITES, USERS
 from .evidence import DOWN, Evidence, Violation
 
 #: A clock that was set uses up other minutes than the present one: at most this far away.
@@ -71,19 +71,12 @@ def backdated_usage(evidence: Evidence, entry: str, server: str) -> list[int]:
     return [len(lengths), len(lengths), len(lengths) * PROMPT_TOKENS, sum(lengths)]
 
 
-def disputes_early(evidence: Evidence, site: str) -> bool:
-    """Whether its clock has leapt so far ahead that it disputed requests which the other node had yet to record."""
-    return any(step.kind == Kind.CLOCK_STEP and step.site == site
-               and float(step.detail.removesuffix(" s")) > 2 * DISPUTE_SECONDS for step in evidence.history.faults)
-
-
 def accounts_agree(evidence: Evidence) -> Iterator[Violation]:
     for entry, server in itertools.permutations(evidence.history.books, 2):
         entered, served = entry.entered.get(server.site, NO_USAGE), server.served.get(entry.site, NO_USAGE)
         margins = backdated_usage(evidence, entry.site, server.site)
         differs = any(abs(one - other) > margin for one, other, margin in zip(entered, served, margins))
-        listing = [books.site for books, other in ((entry, server), (server, entry)) if other.site in books.disputes]
-        is_disputed = len(listing) == 2 or any(disputes_early(evidence, site) for site in listing)
+        is_disputed = entry.site in server.disputes and server.site in entry.disputes
         if differs and not is_disputed:
             yield Violation(f"{entry.site} counts {entered} at {server.site}, which counts {served} (requests, "
                             "failures, input and output tokens), and they do not both list a dispute")
