@@ -63,7 +63,7 @@ package enum StateDirectory {
 
     private static let transientSuffixes = auxiliaryFileSuffixes + [".tmp", ".next", ".log", ".ready"]
     /// Suffixes of the auxiliary files that SQLite keeps next to an open database.
-    package static let auxiliaryFileSuffixes = ["-wal", "-shm", "-journal"]
+    package static let auxiliaryFileSuffixes = DatabaseFile.auxiliarySuffixes
 
     package static func isDatabase(_ name: String) -> Bool { name.hasSuffix(".db") }
 

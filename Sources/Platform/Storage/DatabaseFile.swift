@@ -4,7 +4,8 @@ import Glibc
 
 /// Opens the databases that hold a node's state.
 public enum DatabaseFile {
-    private static let auxiliarySuffixes = ["-wal", "-shm", "-journal"]
+    /// SQLite keeps files with these suffixes beside a database.
+    public static let auxiliarySuffixes = ["-wal", "-shm", "-journal"]
 
     /// Opens a file with mode 0600, checks its integrity and migrates its schema. A corrupt file, or a directory at the path, is moved to
     /// `PATH.damaged-TIME` and a new file is created, so that the node can still start. A backup (`MigrationBackup`) is made before migrating.
