@@ -85,7 +85,7 @@ extension OptionSpecification {
     package static let tokenFile = OptionSpecification(
         name: "--token-file", value: .text, placeholder: "FILE",
         summary: "a file with an API key or a static token. Without it, the command uses MESHNODE_TOKEN, your login, or "
-            + "this machine's operator.token. If there is none of these, it sends MESHNODE_KEY to the node of --node")
+            + "this machine's operator.token. If all are missing and you give --node, it uses MESHNODE_KEY")
     static let connectTokenFile = OptionSpecification(
         name: tokenFile.name, value: .text, placeholder: "FILE",
         summary: "a file with an API key or a static token (default: MESHNODE_TOKEN, or your login)")
