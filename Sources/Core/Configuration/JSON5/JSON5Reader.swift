@@ -237,15 +237,11 @@ extension JSON5Reader {
     private mutating func hexadecimalNumber() throws(JSON5Error) -> JSON5Number {
         index += 2
         let start = index
-        var value = 0.0
-        var integer: Int? = 0
-        while let next, let digit = Self.hexadecimalDigit(next) {
-            value = value * 16 + Double(digit)
-            integer = integer.flatMap { $0 <= Int.max >> 4 ? $0 << 4 | Int(digit) : nil }
-            index += 1
-        }
+        while let next, Self.hexadecimalDigit(next) != nil { index += 1 }
         guard index > start else { throw failure("found \(found); allowed: hexadecimal digits after 0x") }
-        return JSON5Number(text: "", value: value, integer: integer)
+        let digits = String(String.UnicodeScalarView(source.scalars[start..<index]))
+        guard let value = Double("0x" + digits) else { throw failure("found a number that cannot be read", at: start) }
+        return JSON5Number(text: "", value: value, integer: Int(digits, radix: 16))
     }
 
     private mutating func decimalNumber(startedAt start: Int) throws(JSON5Error) -> JSON5Number {
