@@ -62,18 +62,22 @@ package enum CheckCommand {
         let fields = FieldSurvey.fields(NodeConfiguration.decode).fields
         if asJSON {
             let objects = fields.map { field in
-                """
-                {"field":\(Quoting.json(field.path)),"allowed":\(Quoting.json(field.allowed)),\
-                "default":\(field.fallback.map { Quoting.json($0) } ?? "null"),"required":\(field.isRequired),\
-                "with":[\(field.conditions.map { Quoting.json($0) }.joined(separator: ","))]}
-                """
+                let exceptions = field.exceptions.map { "\(Quoting.json($0.key)):\(Quoting.json($0.value))" }.sorted()
+                return """
+                    {"field":\(Quoting.json(field.path)),"allowed":\(Quoting.json(field.allowed)),\
+                    "default":\(field.fallback.map { Quoting.json($0) } ?? "null"),"required":\(field.isRequired),\
+                    "with":[\(field.conditions.map { Quoting.json($0) }.joined(separator: ","))],\
+                    "exceptions":{\(exceptions.joined(separator: ","))}}
+                    """
             }
             return Output.write("[\(objects.joined(separator: ",\n"))]\n")
         }
         var table = Table(["FIELD", "DEFAULT", "ALLOWED"])
         for field in fields {
             let conditions = field.conditions.isEmpty ? "" : " (with \(field.conditions.joined(separator: "; ")))"
-            table.add([field.path, field.isRequired ? "required" : field.fallback ?? "none", field.allowed + conditions])
+            let exceptions = field.exceptions.map { "; but with \($0.key), \($0.value)" }.sorted().joined()
+            let fallback = field.isRequired ? "required" : field.fallback ?? "none"
+            table.add([field.path, fallback, field.allowed + conditions + exceptions])
         }
         Output.write(table.text)
     }

@@ -14,6 +14,8 @@ package final class FieldSurvey {
         package var isRequired: Bool
         /// The values of other fields that this field depends on, such as `kind: "openai"`.
         package var conditions: [String] = []
+        /// What it allows instead under a condition, by that condition.
+        package var exceptions: [String: String] = [:]
     }
 
     /// The choices that this run assumes, by field path.
@@ -80,7 +82,10 @@ package final class FieldSurvey {
         }
         var fields: [String: Field] = [:]
         for run in runs { fields.merge(run.found) { first, _ in first } }
-        for choice in known.sorted() { addConditions(on: choice, to: &fields, from: runs) }
+        for choice in known.sorted() {
+            addConditions(on: choice, to: &fields, from: runs)
+            addExceptions(on: choice, to: &fields, from: runs)
+        }
         let requestedPaths = runs.reduce(into: Set<String>()) { $0.formUnion($1.requestedPaths) }
         let unexplained = requestedPaths.subtracting(fields.keys).subtracting(fields.keys.flatMap(parents))
         return (folded(fields).sorted { $0.path < $1.path }, unexplained.sorted())
@@ -100,13 +105,33 @@ package final class FieldSurvey {
             allValues.insert(value)
             for path in run.found.keys { valuesByField[path, default: []].insert(value) }
         }
-        let name = choice.split(separator: ".").last.map(String.init) ?? choice
         for (path, values) in valuesByField where values != allValues {
             // The field may also belong to objects that do not have this choice.
             let isElsewhere = runs.contains { $0.found[path] != nil && $0.choices[choice] == nil }
-            let list = values.sorted().map { Quoting.json($0) }.joined(separator: ", ")
-            fields[path]?.conditions.append("\(name): \(list)\(isElsewhere ? " or none" : "")")
+            fields[path]?.conditions.append(condition(choice, values) + (isElsewhere ? " or none" : ""))
         }
+    }
+
+    /// Adds an exception to each field that allows something else with some values of the field `choice`.
+    private static func addExceptions(on choice: String, to fields: inout [String: Field], from runs: [FieldSurvey]) {
+        for (path, field) in fields {
+            var valuesByAllowed: [String: Set<String>] = [:]
+            for run in runs {
+                guard let value = run.assumed[choice], let allowed = run.found[path]?.allowed else { continue }
+                valuesByAllowed[allowed, default: []].insert(value)
+            }
+            guard let usualValues = valuesByAllowed.removeValue(forKey: field.allowed) else { continue }
+            // If a value has both descriptions, another choice makes the difference.
+            for (allowed, values) in valuesByAllowed where values.isDisjoint(with: usualValues) {
+                fields[path]?.exceptions[condition(choice, values)] = allowed
+            }
+        }
+    }
+
+    private static func condition(_ choice: String, _ values: Set<String>) -> String {
+        let name = choice.split(separator: ".").last.map(String.init) ?? choice
+        let list = values.sorted().map { Quoting.json($0) }.joined(separator: ", ")
+        return "\(name): \(list)"
     }
 
     /// Merges each list's item description into the list, and drops required objects, which add no information.

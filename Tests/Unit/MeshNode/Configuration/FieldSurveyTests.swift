@@ -38,4 +38,13 @@ import Testing
         #expect(field("models[].backend.endpoint")?.conditions == [#"kind: "globusCompute""#])
         #expect(field("models[].backend.caFile")?.conditions == [#"kind: "first", "openai""#])
     }
+
+    @Test("fields that allow other values with another field's value")
+    func exceptions() throws {
+        let url = try #require(field("models[].backend.url"))
+        #expect(url.allowed.hasSuffix("without user, query and fragment"))
+        #expect(Array(url.exceptions.keys) == [#"kind: "openai""#])
+        #expect(url.exceptions.values.allSatisfy { $0.contains("[?QUERY]") })
+        #expect(field("models[].backend.caFile")?.exceptions == [:])
+    }
 }
