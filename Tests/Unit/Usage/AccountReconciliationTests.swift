@@ -300,6 +300,28 @@ extension AccountStore {
         #expect(result == tally(disputed: verdict == .later && isOld ? 1 : 0))
     }
 
+    @Test func aClockThatLeapsAheadDisputesNothingThatThePeerAwaits() async throws {
+        let pair = try Pair()
+        try await pair.b.save([row("x")], now: noon + 2000)
+        let awaited = try await pair.a.reconcile([row("x")], now: noon + 4000, disputeMilliseconds: minute)
+        let result = try await pair.b.applyReplies(
+            [row("x")], by: awaited.replies, now: noon + 30 * minute, peerNow: noon + 4000, disputeMilliseconds: minute)
+        #expect(result == tally())
+        let restarted = try Pair.open(pair.folders[0], "a/a1", now: noon + 5000)
+        let next = try await pair.sendReport(pair.b, "a/a1", restarted, now: noon + 9000)
+        #expect(next.sender == tally(agreed: 1) && next.receiver == tally(adopted: 1))
+    }
+
+    @Test(arguments: [(61, 0), (63, 1)] as [(UInt64, Int)])
+    func aPeerThatLiesAboutItsClockDelaysADisputeByAnHour(minutes: UInt64, disputes: Int) async throws {
+        let pair = try Pair()
+        try await pair.b.save([row("x")], now: noon + 2000)
+        let result = try await pair.b.applyReplies(
+            [row("x")], by: [ReconciliationReply(.later)], now: noon + minutes * minute, peerNow: 0,
+            disputeMilliseconds: minute)
+        #expect(result == tally(disputed: disputes))
+    }
+
     @Test(arguments: [true, false]) func aCleanShutdownLeavesNoGap(isEnded: Bool) async throws {
         let pair = try Pair()
         try await pair.a.extendSpan(now: noon + 1050, isEnd: isEnded)

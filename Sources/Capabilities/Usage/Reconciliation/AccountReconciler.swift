@@ -142,7 +142,7 @@ final class AccountReconciler: Sendable {
             throw TransportError(.protocolViolation, "its response does not match the rows that were sent")
         }
         try await writer.store.save(reply.storedForm)
-        try await apply(replies, to: rows, from: peer)
+        try await apply(replies, to: rows, from: peer, peerNow: reply.statement.at)
     }
 
     /// The rows that can be reported. The others are left uncompared.
@@ -157,10 +157,12 @@ final class AccountReconciler: Sendable {
         if !rows.isEmpty { try await apply(rows.map { _ in ReconciliationReply(.forgotten) }, to: rows, from: peer) }
     }
 
-    private func apply(_ replies: [ReconciliationReply], to rows: [AccountRow], from peer: NodeID) async throws(StorageError)
-    {
+    private func apply(
+        _ replies: [ReconciliationReply], to rows: [AccountRow], from peer: NodeID, peerNow: UInt64? = nil
+    ) async throws(StorageError) {
         let tally = try await writer.store.applyReplies(
-            rows, by: replies, now: AccountWriter.now, disputeMilliseconds: UInt64(settings.disputeSeconds * 1000))
+            rows, by: replies, now: AccountWriter.now, peerNow: peerNow,
+            disputeMilliseconds: UInt64(settings.disputeSeconds * 1000))
         record(tally, with: peer)
     }
 

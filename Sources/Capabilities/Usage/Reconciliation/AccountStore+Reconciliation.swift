@@ -58,15 +58,24 @@ extension AccountStore {
         }
     }
 
+    /// How far behind ours a peer's clock may claim to be. A peer that lies about it delays a dispute by no more.
+    private static let maxPeerLagMilliseconds: UInt64 = 3_600_000
+
     /// Applies a peer's replies to the reported rows.
+    ///
+    /// - Parameter peerNow: when the peer replied, by its own clock.
     func applyReplies(
-        _ reported: [AccountRow], by replies: [ReconciliationReply], now: UInt64, disputeMilliseconds: UInt64
+        _ reported: [AccountRow], by replies: [ReconciliationReply], now: UInt64, peerNow: UInt64? = nil,
+        disputeMilliseconds: UInt64
     ) throws(StorageError) -> AccountTally {
         let me = me
+        // The peer waits for a record by its own clock. If we gave up before it does, only we would list the dispute.
+        let peerLag = min(now - min(now, peerNow ?? now), Self.maxPeerLagMilliseconds)
+        let earlierNow = now - peerLag
         return try transaction(matching: reported) { (grouped, database) throws(StorageError) in
             var tally = AccountTally()
             for (row, reply) in zip(reported, replies) {
-                let age = now - min(now, row.at + UInt64(row.milliseconds))
+                let age = earlierNow - min(earlierNow, row.at + UInt64(row.milliseconds))
                 if reply.verdict == .later, age <= 2 * row.waitMilliseconds(disputeMilliseconds) { continue }
                 if reply.verdict == .known, let theirs = reply.row,
                     try grouped.agree(with: theirs, now: now, database) != nil
