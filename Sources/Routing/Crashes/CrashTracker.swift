@@ -112,12 +112,12 @@ final class CrashTracker: Sendable {
         // This comes before the wait, during which a suspect's turn may end.
         let now = request.loop.now
         let accused = server.suspects.withLock { $0.accused(ofCrashAfter: sentAt, now: now) }
-        let isNewcomer = !request.history.crashes.isSuspect && sentAt > server.suspects.withLock { $0.lastSentAt }
+        let isNewcomer = !request.history.crashes.isSuspect && server.suspects.withLock { $0.isNewcomer(sentAt: sentAt) }
         if model.pool?.supplier != nil { await awaitReportOfJob(of: server, request) }
         if server.expectsEnd { return true }
         let fingerprint = await fingerprint(of: request)
         let isAccused = accused.contains(fingerprint)
-        // Another request has explained this crash. But that one may be harmless, and one that came after it the cause.
+        // Another request has explained this crash. But that one may be harmless, and one that came with it or later the cause.
         if accused.count == 1, !isAccused, !isNewcomer { return true }
         request.history.crashes.add(afterRunning: runNanoseconds, isOnlySuspect: isAccused && accused.count == 1)
         if request.history.stopsAtCrash { request.history.attemptsLeft = 0 }

@@ -34,6 +34,13 @@ private func request(_ body: String) -> RequestFingerprint {
         #expect(accused.isEmpty)
     }
 
+    @Test(arguments: [(8_000, false), (9_900, true), (10_100, true)])
+    func aRequestThatCameWithASuspectOrLaterIsANewcomer(sentAtMilliseconds: UInt64, isNewcomer: Bool) {
+        var runs = SuspectRuns()
+        runs.didSend(request("suspect"), now: 10 * second)
+        #expect(runs.isNewcomer(sentAt: sentAtMilliseconds * second / 1000) == isNewcomer)
+    }
+
     @Test(arguments: [(1, true), (2, false)])
     func suspectsRunTogetherAfterALongWaitUnlessTheyHaveSeenTwoCrashes(crashes: Int, runsTogether: Bool) {
         var runs = SuspectRuns()

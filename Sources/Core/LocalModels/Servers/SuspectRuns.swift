@@ -28,7 +28,7 @@ public struct SuspectRuns: Sendable {
     private var lastCrash: Crash?
     private var lastArrival: UInt64 = 0
     /// When a suspect was last sent to the server.
-    public private(set) var lastSentAt: UInt64 = 0
+    private var lastSentAt: UInt64 = 0
     /// Since when suspects have had to wait for each other.
     private var congestedSince: UInt64?
     private(set) var delaysBatchesUntil: UInt64 = 0
@@ -62,6 +62,9 @@ public struct SuspectRuns: Sendable {
         if let index = runs.firstIndex(where: { $0.request == request }) { runs.remove(at: index) }
         if runs.isEmpty { delaysBatchesUntil = 0 }
     }
+
+    /// Whether a request reached the server after the last suspect, or so shortly before that its own critical period had not ended.
+    public func isNewcomer(sentAt: UInt64) -> Bool { sentAt + Self.margin > lastSentAt }
 
     /// The suspects that may have caused a crash: those in their critical period or, without any, all. Every request of one crash gets the same answer.
     ///
