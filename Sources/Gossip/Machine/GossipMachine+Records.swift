@@ -178,6 +178,9 @@ extension GossipMachine {
         // 4. Make room.
         let freedBytes = isNewGeneration ? nodes.entries[slot].recordBytes : nodes.entries[slot][kind]?.token.count ?? 0
         let accusedVersion = nodes.entries[slot].accusedVersion
+        // Only a refutation signs the same identity again.
+        let isRefutation = kind == .identity && !isNewGeneration && record.identity == nodes.entries[slot].identity
+        let isAccused = state != .alive || unconfirmedSuspicions[hash] != nil
         try makeRoom(for: signed.token.count - freedBytes, excluding: hash)
         // 5. Store the record.
         nodes.update(hash) {
@@ -201,7 +204,12 @@ extension GossipMachine {
         }
         // A node that has restarted was really down.
         if isNewGeneration { nodes.touch(hash) { $0.forgetFalseSuspicions() } }
-        announceIfNeeded(record, hash, from: peer, isAnnounced: isAnnounced)
+        // Another node has suspected it by mistake. A suspicion of our own has counted when it ended.
+        if isRefutation, state == .alive { nodes.touch(hash) { $0.recordFalseSuspicions(1, settings, now: now) } }
+        // A refutation is urgent only where the accusation went. If every node announced it, slow ones would fall behind, be suspected and
+        // refute in turn. On a lossy network, rounds would spread it too slowly.
+        let mayWaitForRounds = isRefutation && !isAccused && losses.worstRate(apartFrom: hash) <= settings.lossyShare
+        announceIfNeeded(record, hash, from: peer, isAnnounced: isAnnounced && !mayWaitForRounds)
     }
 
     /// Moves to a higher generation if a record in our name is from an earlier run or a duplicate node.

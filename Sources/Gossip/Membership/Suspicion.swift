@@ -79,12 +79,15 @@ struct LossEstimator: Sendable {
     }
 
     /// The evidence that one failure gives against a peer: -log2 of the accidental failure rate with other peers.
-    func bits(against peer: UInt64) -> Double {
+    func bits(against peer: UInt64) -> Double { -binaryLogarithm(worstRate(apartFrom: peer)) }
+
+    /// The highest of the estimates, which is the first to show that a network has turned bad.
+    func worstRate(apartFrom peer: UInt64) -> Double {
         var failures = 0
         for exchange in latest where exchange.failed && exchange.peer != peer { failures += 1 }
         // The sample is small, so overweight failures (Laplace's rule). Otherwise a network that has just turned bad would look healthy.
         let latestRate = failures == 0 ? 0 : Double(failures + 1) / Double(LossEstimator.window + 1)
-        return -binaryLogarithm(min(max(mean, quickMean, latestRate), LossEstimator.maximum))
+        return min(max(mean, quickMean, latestRate), LossEstimator.maximum)
     }
 
     /// The evidence of one failure while no peer responds, when the latest exchanges say nothing about the network. At most two bits.

@@ -134,6 +134,42 @@ import Testing
         _ = harness.receive(harness.item("a", .identity(identity(of: node("a"))), generation: 8))
         #expect(harness.machine.patience(with: hash) == 1)
     }
+
+    enum Announced: CaseIterable {
+        case change, refutation, refutationOfOwnSuspicion, refutationOfHearsay, refutationOnLossyNetwork
+        case refutationAtOnsetOfLoss
+    }
+
+    @Test(arguments: Announced.allCases) func aRefutationIsPassedOnOnlyWhereItIsUrgent(announced: Announced) throws {
+        var harness = harness(roundTripSeconds: 0.05)
+        harness.now = harness.now.adding(seconds: 4)
+        let entry = try #require(harness.machine.nodes[node("a")])
+        var next = identity(of: node("a"))
+        switch announced {
+        case .change: next.draining = true
+        case .refutation: break
+        case .refutationOfOwnSuspicion: harness.machine.suspect(entry.hash)
+        case .refutationOfHearsay: _ = harness.receive(.ping, claims: [entry.claim(.suspect)])
+        case .refutationOnLossyNetwork: for _ in 0..<64 { harness.machine.losses.updateAverages(failed: true) }
+        case .refutationAtOnsetOfLoss:
+            for peer in 1...2 as ClosedRange<UInt64> { harness.machine.losses.recordLatest(peer, failed: true) }
+        }
+        var delta = Delta(items: [harness.item("a", .identity(next), sequence: 2)])
+        delta.isAnnounced = true
+        let sent = harness.receive(.delta(delta)).directives.exchanges
+        let isPassedOn = sent.contains {
+            if case .announce(let entries) = $0.message.body { !entries.isEmpty } else { false }
+        }
+        #expect(isPassedOn == (announced != .refutation))
+    }
+
+    @Test(arguments: [true, false]) func aRefutationDoublesEveryNodesPatience(wasSuspectedHere: Bool) {
+        var harness = harness(roundTripSeconds: 0.05)
+        let hash = node("a").digestHash
+        if wasSuspectedHere { harness.machine.suspect(hash) }
+        _ = harness.receive(harness.item("a", .identity(identity(of: node("a"))), sequence: 2))
+        #expect(harness.machine.patience(with: hash) == 2)
+    }
 }
 
 private struct SentExchange {
