@@ -92,3 +92,14 @@ def test_one_node_of_a_site_owns_the_jobs(slurm, tmp_path):
         sites.gpu.kill()
         successor = second.await_jobs("serving")[0]["id"]
         wait_for("only its job is left", lambda: list(slurm.queue()) == [successor], SECONDS)
+
+
+def test_no_node_of_a_site_goes_around_a_hold(slurm, tmp_path):
+    entry = model(servers={"min": 1}, options=["--hold"])
+    with Sites(tmp_path, [entry], slurm.environment) as sites:
+        job = sites.gpu.await_jobs("held")[0]["id"]
+        second = sites.add("gpu", "a1", models=[entry])
+        wait_for("it stands by", lambda: second.plan()["stateReason"] == "its jobs belong to node n1", SECONDS)
+        slurm.run("scontrol", "release", job)
+        assert sites.gpu.await_jobs("serving")[0]["id"] == job
+        assert second.plan()["jobs"] == []

@@ -207,9 +207,12 @@ struct JobDriver {
         let claims = siblings.filter { replicas[$0.node] == nil }.filter {
             $0.variant.start != nil && ($0.nodeState == .alive || $0.nodeState == .suspect) && !$0.isDraining
         }
+        func offer(_ variant: Variant) -> Ownership.Offer {
+            Ownership.Offer(state: variant.state, reason: variant.stateReason)
+        }
         return ownerships[id, default: Ownership()].decide(
-            own: Ownership.Claim(node: me.node, states: models.map(\.variant.state)),
-            others: claims.map { Ownership.Claim(node: $0.node.node, state: $0.variant.state) }, now: now)
+            own: Ownership.Claim(node: me.node, offers: models.map { offer($0.variant) }),
+            others: claims.map { Ownership.Claim(node: $0.node.node, offers: [offer($0.variant)]) }, now: now)
     }
 
     // MARK: The scheduler's commands

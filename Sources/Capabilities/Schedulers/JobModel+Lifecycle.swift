@@ -73,16 +73,8 @@ extension JobModel: ServerSupplier {
 
     var vacancy: Observation {
         let status = state.withLock { $0.planner.status(now: JobClock.now) }
-        let modelState: ModelState =
-            switch status.state {
-            case .stopped: .stopped
-            case .queued: .queued
-            case .starting: .starting
-            case .failed: .failed
-            case .offline: .offline
-            }
         // Every change is gossiped.
         let eta = status.etaSeconds.map { $0 > 300 ? ($0 / 60).rounded(.up) * 60 : $0.rounded(.up) }
-        return Observation(state: modelState, etaSeconds: eta, reason: status.reason)
+        return Observation(state: status.state.published, etaSeconds: eta, reason: status.reason)
     }
 }

@@ -1,8 +1,22 @@
+import Gossip
+
 /// The model's state, as users see it.
 extension Planner {
     package struct Status: Sendable, Equatable {
         /// Ordered by how soon a server is likely to answer.
-        package enum State: Sendable, Comparable { case starting, queued, stopped, failed, offline }
+        package enum State: Sendable, Comparable {
+            case starting, queued, stopped, failed, offline
+
+            package var published: ModelState {
+                switch self {
+                case .starting: .starting
+                case .queued: .queued
+                case .stopped: .stopped
+                case .failed: .failed
+                case .offline: .offline
+                }
+            }
+        }
 
         package var state: State
         package var etaSeconds: Double?
@@ -10,6 +24,9 @@ extension Planner {
     }
 
     static let schedulerIsDown = "its scheduler does not answer"
+    /// How the reasons begin for a job that waits for a person. The site's other nodes see only the text.
+    static let jobIsHeld = "its job is held"
+    static let jobCanNeverStart = "its job can never start"
     /// Without the time to load, only a wait of at least this length is worth telling.
     private static let noticeableWaitSeconds = 60.0
 
@@ -69,9 +86,9 @@ extension Planner {
             let seconds = loadSeconds.map { max($0 - run.clock.seconds(at: now), 0) }
             let reason = situation.jobDemand == nil ? nil : "its job runs its setup, or cannot reach its node"
             return Status(state: .starting, etaSeconds: seconds, reason: reason)
-        case .queued(let wait) where wait.cause == .held: return Status(state: .failed, reason: "its job is held\(detail)")
+        case .queued(let wait) where wait.cause == .held: return Status(state: .failed, reason: Self.jobIsHeld + detail)
         case .queued(let wait) where wait.cause == .unrunnable:
-            return Status(state: .failed, reason: "its job can never start\(detail)")
+            return Status(state: .failed, reason: Self.jobCanNeverStart + detail)
         case .queued(let wait):
             let reason = job.sharedJob == nil ? "its job is queued\(detail)" : job.detail
             return Status(state: .queued, etaSeconds: secondsToAnswer(after: wait, now: now), reason: reason)

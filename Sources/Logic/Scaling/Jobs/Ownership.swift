@@ -5,15 +5,32 @@ import Gossip
 /// The owner is the node whose jobs are further along; the name breaks a tie. The other then offers no start, so ownership stays
 /// where it is.
 package struct Ownership: Sendable {
+    /// What a node publishes about a model that it can start.
+    package struct Offer: Sendable {
+        package let state: ModelState
+        let reason: String?
+
+        package init(state: ModelState, reason: String?) {
+            self.state = state
+            self.reason = reason
+        }
+
+        /// Whether its job waits for a person. A job of another node would go around a hold.
+        fileprivate var isBlocked: Bool {
+            [Planner.jobIsHeld, Planner.jobCanNeverStart].contains { reason?.hasPrefix($0) == true }
+        }
+    }
+
     /// How far along a node's jobs are.
     enum Progress: Comparable, Sendable {
-        case schedulerDown, none, queued, loading, serving
+        case schedulerDown, none, blocked, queued, loading, serving
 
-        init(_ state: ModelState) {
-            switch state {
+        init(_ offer: Offer) {
+            switch offer.state {
             case .running: self = .serving
             case .starting: self = .loading
             case .queued: self = .queued
+            case .failed where offer.isBlocked: self = .blocked
             case .offline: self = .schedulerDown
             default: self = .none
             }
@@ -25,15 +42,10 @@ package struct Ownership: Sendable {
         let node: String
         let progress: Progress
 
-        package init(node: String, state: ModelState) {
-            self.node = node
-            progress = Progress(state)
-        }
-
         /// The models of a shared job count as the one that is furthest along.
-        package init(node: String, states: [ModelState]) {
+        package init(node: String, offers: [Offer]) {
             self.node = node
-            progress = states.map(Progress.init).max() ?? .none
+            progress = offers.map(Progress.init).max() ?? .none
         }
 
         func outranks(_ other: Claim) -> Bool { progress == other.progress ? node < other.node : progress > other.progress }

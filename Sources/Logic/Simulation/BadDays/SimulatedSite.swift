@@ -18,7 +18,7 @@ struct SimulatedSite {
         var clockBase = DayScript.epoch
         var ownership = Ownership()
         /// The model's state as the other node sees it; nil unless this one offers to start it.
-        var claim: ModelState?
+        var claim: Ownership.Offer?
         /// Answers to submissions, which arrive with the next step.
         var answers: [(name: String, result: Result<String, LaunchError>)] = []
         /// The jobs that have reported in this step.
@@ -285,7 +285,7 @@ struct SimulatedSite {
     private mutating func sendRequests() {
         guard nodes.indices.allSatisfy({ openServers(at: $0).isEmpty }) else { return }
         for session in sessions {
-            for index in nodes.indices where [.stopped, .queued, .starting].contains(nodes[index].claim) {
+            for index in nodes.indices where [.stopped, .queued, .starting].contains(nodes[index].claim?.state) {
                 let time = time(at: index)
                 _ = nodes[index].planner?.onRequest(by: session.requester, now: time)
             }
@@ -312,7 +312,7 @@ struct SimulatedSite {
         stepTenants(at: index, &situation)
         let directives = nodes[index].planner?.onTick(situation, now: time) ?? []
         carryOut(directives, at: index)
-        nodes[index].claim = situation.withdrawalReason == nil ? state(at: index) : nil
+        nodes[index].claim = situation.withdrawalReason == nil ? offer(at: index) : nil
         if now - nodes[index].storedAt >= Self.saveSeconds { save(index) }
     }
 
@@ -339,15 +339,10 @@ struct SimulatedSite {
         } catch { nodes[index].planner?.onListingFailed(error.message, beganAt: time, now: time) }
     }
 
-    private func state(at index: Int) -> ModelState {
-        guard openServers(at: index).isEmpty else { return .running }
-        switch nodes[index].planner?.status(now: time(at: index)).state {
-        case .starting: return .starting
-        case .queued: return .queued
-        case .failed: return .failed
-        case .offline: return .offline
-        case .stopped, nil: return .stopped
-        }
+    private func offer(at index: Int) -> Ownership.Offer {
+        guard openServers(at: index).isEmpty else { return Ownership.Offer(state: .running, reason: nil) }
+        let status = nodes[index].planner?.status(now: time(at: index))
+        return Ownership.Offer(state: status?.state.published ?? .stopped, reason: status?.reason)
     }
 
     private mutating func situation(at index: Int) -> Planner.Situation {
@@ -369,9 +364,10 @@ struct SimulatedSite {
             return situation
         }
         let reachable = scheduler.has(.partition, now: now) ? [] : nodes.indices.filter { $0 != index }
-        let others = reachable.compactMap { other in nodes[other].claim.map { Ownership.Claim(node: "n\(other)", state: $0) }
+        let others = reachable.compactMap { other in
+            nodes[other].claim.map { Ownership.Claim(node: "n\(other)", offers: [$0]) }
         }
-        let own = Ownership.Claim(node: "n\(index)", state: state(at: index))
+        let own = Ownership.Claim(node: "n\(index)", offers: [offer(at: index)])
         let time = time(at: index)
         situation.apply(nodes[index].ownership.decide(own: own, others: others, now: time))
         return situation
