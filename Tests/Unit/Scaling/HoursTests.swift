@@ -55,6 +55,45 @@ import Testing
         #expect(cluster.entries.count == 2)
     }
 
+    @Test func theFirstListingAfterAClockStepCorrectsTheHours() {
+        var cluster = VirtualCluster(min: 1, max: 1)
+        cluster.run(300)
+        cluster.restart(clockStep: 120)
+        cluster.run(1)
+        let ranSeconds = cluster.now - cluster.entries[0].startsAt
+        #expect(abs(cluster.planner.memory.jobs[0].hours.nodes * 3600 - ranSeconds) <= 1)
+    }
+
+    @Test func aClockStepBringsNoSuccessorBeforeHalfTheWalltime() {
+        var cluster = VirtualCluster(min: 1, max: 1)
+        cluster.queueSeconds = 2000
+        cluster.run(2200)
+        cluster.restart(clockStep: 10_000)
+        cluster.run(1500)
+        #expect(cluster.entries.count == 1)
+        cluster.run(200)
+        #expect(cluster.entries.count == 2)
+    }
+
+    @Test func aJobThatHasJustResumedGetsNoSuccessorForItsFormerEnd() {
+        var cluster = VirtualCluster(min: 1, max: 1)
+        cluster.run(1000)
+        cluster.suspendJobs(for: 2500)
+        cluster.run(60)
+        #expect(cluster.entries.count == 1)
+        cluster.run(2500)
+        #expect(cluster.entries.count == 2)
+    }
+
+    @Test(arguments: [(JobReport.State.running, 1), (.suspended, 0), (.ending, 0)])
+    func onlyAJobThatIsFirstListedRunningShowsItsTimeInTheQueue(state: JobReport.State, samples: Int) {
+        var cluster = VirtualCluster(min: 1, max: 1)
+        cluster.run(5)
+        cluster.now += 700
+        cluster.list(startedJobsAs: state)
+        #expect(cluster.planner.memory.queueSeconds.values.count == samples)
+    }
+
     @Test func aQueuedJobLastsUntilTheStartThatARequestWasTold() {
         var cluster = VirtualCluster(min: 0, max: 1) { $0.idleSeconds = 60 }
         cluster.queueSeconds = 5000

@@ -95,7 +95,7 @@ struct PBSListingTests {
 
     @Test func theTimeUsedIsPBSsOwnCount() throws {
         let counted = try report("job_state = R;substate = 42;resources_used.walltime = 00:00:16")
-        #expect(counted.run == JobReport.Run(number: 2, usedSeconds: 16, secondsLeft: 3584))
+        #expect(counted.run == JobReport.Run(number: 2, usedSeconds: 16, secondsLeft: 3584, maxLagSeconds: 120))
         #expect(try report("job_state = R;substate = 42").run?.usedSeconds == 100)
     }
 

@@ -145,6 +145,25 @@ struct SlowLoadTests {
         #expect(abs(host.starts[1].at - host.starts[0].at - gapSeconds) <= 1)
     }
 
+    @Test(arguments: 0..<10) func aLoadIsMeasuredRightWhileItsJobsClockIsSetBack(phaseOfListings: Int) throws {
+        var host = VirtualHost(["a": 1])
+        host.run(phaseOfListings)
+        host.loadSeconds["a"] = 100
+        host.overestimateJob(by: 600)
+        host.ask("a", patienceSeconds: 200)
+        let measured = try #require(host.planners["a"]?.memory.loadSeconds.typical)
+        #expect(abs(measured - 100) <= 2)
+    }
+
+    @Test func aLoadDoesNotAgeWhileItsJobMayBeSuspended() {
+        var host = VirtualHost(["a": 1])
+        host.loadSeconds["a"] = 2100
+        host.ask("a", patienceSeconds: 50)
+        host.loseTouch(for: 2000)
+        #expect(host.ask("a", patienceSeconds: 100) != nil)
+        #expect(host.starts.count == 1)
+    }
+
     @Test func aHungLoadThatIsAwaitedLetsItsNeighboursLoadAfterFiveMinutes() {
         var host = VirtualHost(gpus: 1, ["a": 0.4, "b": 0.4])
         host.loadSeconds["a"] = .infinity

@@ -20,6 +20,7 @@ struct VirtualCluster {
     var requester = Requester.own
     var isSchedulerUp = true
     var areListingsEmpty = false
+    var areJobsSilent = false
     var crashes = false
     /// Set if every job gets the same host.
     var onlyHost: String?
@@ -30,6 +31,8 @@ struct VirtualCluster {
     /// Whether the node dies after the next submission, before it hears the id.
     var diesAtSubmission = false
     private(set) var secondsWithoutServer = 0
+    /// How far the node's clock is ahead of the scheduler's.
+    private var clockLead = 0.0
 
     init(min: Int = 0, max: Int = 4, _ change: (inout Planner.Settings) -> Void = { _ in }) {
         var settings = Planner.Settings()
@@ -46,8 +49,17 @@ struct VirtualCluster {
     /// - Parameter clockStep: how far the machine's clock is set ahead while the node is down.
     mutating func restart(clockStep: Double = 0) {
         now += clockStep
+        clockLead += clockStep
         for index in entries.indices { entries[index].startsAt += clockStep }
         planner = Planner(planner.settings, planner.memory, now: now)
+    }
+
+    /// Lets time pass in which no job runs. The planner's latest listing shows them as suspended.
+    mutating func suspendJobs(for seconds: Double) {
+        now += seconds
+        clockLead += seconds
+        for index in entries.indices { entries[index].startsAt += seconds }
+        list(startedJobsAs: .suspended)
     }
 
     mutating func run(_ seconds: Int) { for _ in 0..<seconds { step() } }
@@ -65,9 +77,10 @@ struct VirtualCluster {
             situation.load.slotsPerServer = estimatedSlots
             situation.load.areSlotsEstimated = true
         }
-        situation.reporting = Set(live.filter { now >= $0.startsAt }.map(\.name))
+        situation.reporting = Set(live.filter { now >= $0.startsAt && !areJobsSilent }.map(\.name))
         situation.federation = federation
         situation.maintenanceAt = maintenanceAt
+        situation.jobDemand = jobDemand
         if requests > 0, serving == 0 {
             secondsWithoutServer += 1
             _ = planner.onRequest(by: requester, now: now)
@@ -80,11 +93,11 @@ struct VirtualCluster {
         carryOut(planner.onTick(situation, now: now))
     }
 
-    private mutating func list() {
+    mutating func list(startedJobsAs state: JobReport.State = .running) {
         guard isSchedulerUp else { return planner.onListingFailed("down", beganAt: now, now: now) }
         let reports = (areListingsEmpty ? [] : entries).map { entry in
             let elapsed = now - entry.startsAt
-            var report = JobReport(id: entry.id, name: entry.name, state: .running)
+            var report = JobReport(id: entry.id, name: entry.name, state: state)
             report.gpus = 4
             if entry.isOver {
                 report.state = .ended(crashes ? .exited("FAILED") : elapsed >= walltimeSeconds ? .walltime : .cancelled)
@@ -92,7 +105,7 @@ struct VirtualCluster {
                 report.state = .queued(entry.obstacle ?? .ordinary, startsInSeconds: entry.obstacle == nil ? -elapsed : nil)
             } else {
                 report.run = JobReport.Run(
-                    number: UInt64(entry.startsAt), usedSeconds: elapsed, secondsLeft: walltimeSeconds - elapsed)
+                    number: UInt64(entry.startsAt - clockLead), usedSeconds: elapsed, secondsLeft: walltimeSeconds - elapsed)
                 report.hosts = onlyHost ?? "gpu\(entry.id)"
             }
             return report

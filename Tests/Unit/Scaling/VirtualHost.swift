@@ -54,6 +54,23 @@ struct VirtualHost {
 
     mutating func run(_ seconds: Int) { for _ in 0..<seconds { step() } }
 
+    /// Makes the node believe that the job has run for longer, until listings correct that.
+    mutating func overestimateJob(by seconds: Double) { cluster.planner.memory.jobs[0].run?.clock.listedAt -= seconds }
+
+    /// Neither the job nor the scheduler is heard from. Afterwards the job reports again.
+    mutating func loseTouch(for seconds: Int) {
+        cluster.isSchedulerUp = false
+        cluster.areJobsSilent = true
+        run(seconds)
+        cluster.areJobsSilent = false
+    }
+
+    /// The job says that it ends, and its servers end, before any listing shows why.
+    mutating func signalJob() {
+        cluster.planner.memory.jobs[0].run?.activity = .ending
+        for server in inventory.servers { inventory.ended[server.name] = "signal 15" }
+    }
+
     private mutating func step() {
         cluster.step()
         let now = now

@@ -61,11 +61,14 @@ package struct JobReport: Sendable, Equatable {
         package var usedSeconds: Double
         /// The rest of its walltime.
         package var secondsLeft: Double?
+        /// How old the count of `usedSeconds` may be.
+        package var maxLagSeconds: Double
 
-        package init(number: UInt64, usedSeconds: Double, secondsLeft: Double?) {
+        package init(number: UInt64, usedSeconds: Double, secondsLeft: Double?, maxLagSeconds: Double = 0) {
             self.number = number
             self.usedSeconds = usedSeconds
             self.secondsLeft = secondsLeft
+            self.maxLagSeconds = maxLagSeconds
         }
     }
 

@@ -83,7 +83,7 @@ package enum PBSListing {
         let walltime = attributes["Resource_List.walltime"].flatMap(SchedulerText.seconds)
         return JobReport.Run(
             number: attributes["run_count"].flatMap { UInt64($0) } ?? 1, usedSeconds: used,
-            secondsLeft: walltime.map { max($0 - used, 0) })
+            secondsLeft: walltime.map { max($0 - used, 0) }, maxLagSeconds: Thresholds.maxCounterLagSeconds)
     }
 
     private static let runningSubstate: Substring = "42"

@@ -41,7 +41,7 @@ package struct GPUAssignment: Codable, Sendable, Equatable {
     package let share: Int
     /// When it was given, by the planner's time and by the walltime that the job had used.
     package var since: Double
-    let jobSeconds: Double
+    var jobSeconds: Double
     /// Set if the job has only the model's earlier command: the digest of the settings by which the server really runs.
     var earlierRecipe: String?
 }

@@ -83,13 +83,22 @@ struct PlacementRound {
         guard let place = found else { return end(server, of: index, .withJob) }
         let allocation = allocations[place]
         if let ending = ending(of: server, in: allocation) { return end(server, of: index, ending) }
-        add(server, of: index, assignment, to: place)
+        add(server, of: index, corrected(assignment, of: server, in: allocation), to: place)
         if allocation.job.isSurplus { grants[index].outlook.moving.insert(server.name) }
         if jobs.settings.isExclusive, allocation.run.needsSuccessor {
             grants[index].evictions[server.name] = "its job has outdated settings"
         }
         let isReloading = server.isPending && server.submittedAt - claim.usage.evictedAt < Thresholds.regretSeconds
         if isReloading, now - claim.usage.askedAt < Thresholds.inUseSeconds { delayedModels += 1 }
+    }
+
+    /// A listing may set the job's clock back to before a server's start, as after a suspension that went unseen. The server keeps its age.
+    private func corrected(_ assignment: GPUAssignment, of server: Job, in allocation: Allocation) -> GPUAssignment {
+        let jobSeconds = allocation.run.clock.seconds(at: now)
+        guard jobSeconds < assignment.jobSeconds else { return assignment }
+        var corrected = assignment
+        corrected.jobSeconds = jobSeconds - (server.run?.clock.seconds(at: now) ?? 0)
+        return corrected
     }
 
     /// Only the job's own word shows that no process of a server is left.

@@ -133,10 +133,13 @@ extension Planner {
         guard job.isPlanned, let run = job.run, run.readyAt != nil else { return false }
         guard job.isCurrent(under: settings), run.defect == nil else { return true }
         guard job.sharedJob == nil else { return outlook.moving.contains(job.name) }
-        guard !jobsWithUnconfirmedEnd.contains(job.name) else { return false }
-        guard let endsAt = run.endsAt, endsAt - now <= successorLead(walltimeSeconds: endsAt - run.startedAt) else {
-            return false
-        }
+        // A suspension has moved the end, and only a listing of the running job says how far.
+        guard run.activity != .suspended else { return false }
+        guard !jobsWithUnconfirmedEnd.contains(job.name), let endsAt = run.endsAt else { return false }
+        let secondsLeft = endsAt - now
+        // The time since its start would include suspensions, and steps of the machine's clock.
+        let walltime = run.clock.seconds(at: now) + secondsLeft
+        guard secondsLeft <= successorLead(walltimeSeconds: walltime) else { return false }
         if let left = secondsUntilMaintenance(now: endsAt), left < shortestUsefulWalltime { return false }
         let isFallingIdle = now - memory.usedAt > settings.idleSeconds / 2 && memory.usedAt + settings.idleSeconds <= endsAt
         return !isFallingIdle || minimumServers(now: now) > 0

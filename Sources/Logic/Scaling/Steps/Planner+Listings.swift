@@ -163,15 +163,17 @@ extension Planner {
         var run: Job.Run
         if let known = memory.jobs[index].run, known.number == listed.number {
             run = known
-            let hasRun = run.activity != .suspended && activity == .running
+            // A server in a shared job follows that job's clock, which stands still while the job may be suspended.
+            let hasRun = run.activity != .suspended && activity == .running && report.assignment == nil
             let spansRestart = run.clock.listedAt < createdAt
             run.clock.observe(counter: listed.usedSeconds, listedAt: listedAt, hasRun: hasRun)
             // The machine's clock may have been set while the node was down.
-            if spansRestart { run.clock.limitLead(to: Thresholds.maxCounterLagSeconds) }
+            if spansRestart { run.clock.limitLead(to: listed.maxLagSeconds) }
         } else {
             let clock = RunClock(counter: listed.usedSeconds, listedAt: listedAt)
             run = Job.Run(number: listed.number, startedAt: listedAt - listed.usedSeconds, hosts: report.hosts, clock: clock)
-            sampleQueueTime(of: memory.jobs[index], startedAt: run.startedAt)
+            // A counter that has stopped does not tell when the run began.
+            if activity == .running { sampleQueueTime(of: memory.jobs[index], startedAt: run.startedAt) }
             if memory.jobs[index].isLive { memory.jobs[index].detail = nil }
             memory.jobs[index].isSurplus = false
             events.append((.started, "on \(report.hosts)"))
