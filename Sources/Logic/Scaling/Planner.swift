@@ -164,12 +164,15 @@ package struct Planner: Sendable {
         assignCosts(now: now)
         directives += releaseUnfunded(now: now)
         // A server that is released while the scheduler is silent could not be replaced.
-        guard schedulerError == nil, listing.endedAt >= createdAt else { return directives }
+        guard isSchedulerAnswering else { return directives }
         directives += releaseUnwanted(now: now)
         directives += cancelReleased(now: now)
         directives += submitMissing(now: now)
         return directives
     }
+
+    /// False until the first listing after the node's start.
+    var isSchedulerAnswering: Bool { schedulerError == nil && listing.endedAt >= createdAt }
 
     package enum StartAnswer: Sendable, Equatable {
         /// - Parameter seconds: the expected time to the first answer.

@@ -103,6 +103,22 @@ struct FaultyGPUTests {
         #expect(host.isReplaced && host.isServed("a"))
     }
 
+    @Test(arguments: [true, false]) func aDefectDuringAnOutageCountsOnlyIfItLasts(lasts: Bool) {
+        var cluster = VirtualCluster(min: 1, max: 1)
+        cluster.run(200)
+        cluster.isSchedulerUp = false
+        cluster.run(60)
+        var demand = JobDemand()
+        demand.count = 1
+        demand.defects[cluster.live[0].name] = "fails to start a"
+        cluster.jobDemand = demand
+        cluster.run(60)
+        if !lasts { cluster.jobDemand?.defects = [:] }
+        cluster.isSchedulerUp = true
+        cluster.run(60)
+        #expect(cluster.entries.count == (lasts ? 2 : 1))
+    }
+
     @Test func theHistoryOfAModelIsLimited() {
         var history = GPUHistory()
         for run in 1...100 as ClosedRange<UInt64> {
@@ -111,6 +127,17 @@ struct FaultyGPUTests {
             history.add(.failed, of: server, now: 0)
         }
         #expect(history.entries.map(\.run) == Array(85...100))
+    }
+}
+
+struct EndingJobTests {
+    @Test func aJobIsStillWantedWhileItsModelsWaitForTheCauseOfItsEnd() {
+        var host = VirtualHost(["a": 1])
+        host.ask("a")
+        host.signalJob()
+        host.run(3)
+        #expect(!host.isServed("a"))
+        #expect(host.placement.demand.count == 1)
     }
 }
 

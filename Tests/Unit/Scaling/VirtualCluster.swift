@@ -26,6 +26,8 @@ struct VirtualCluster {
     var onlyHost: String?
     var federation: FederationState?
     var maintenanceAt: Double?
+    /// Set if the jobs are shared ones.
+    var jobDemand: JobDemand?
     /// What the node takes for a server's slots, if nobody has told it.
     var estimatedSlots: Int?
     /// Whether the node dies after the next submission, before it hears the id.

@@ -49,7 +49,9 @@ struct JobCount: Sendable {
         }
         spareJobs.note(needed: enough, of: demand.count, now: now)
         // A job that has not started costs nothing to give up, and one that ends needs no successor.
-        let isRunning = round.allocations.contains { $0.job.isLive && !$0.run.isEnding }
+        // But until a listing shows the cause, a requeued job looks like one that ends.
+        let isCauseAwaited = round.claims.contains(where: \.awaitsCauseOfEnd)
+        let isRunning = round.allocations.contains { $0.job.isLive && (!$0.run.isEnding || isCauseAwaited) }
         // The models of a requeued job want new servers only after a moment. A new job would lose its place, or go around a hold.
         let isRequeued = round.jobs.memory.jobs.contains { $0.isLive && $0.run == nil && $0.charge != nil }
         let isUnstarted = !hasServers && !isRunning && !isRequeued

@@ -17,6 +17,8 @@ package struct GPUClaim: Sendable {
     let history: GPUHistory
     /// Whether a server has failed, and the model may soon start another.
     let isInShortPause: Bool
+    /// Whether a server has ended with its job, and the model waits for the cause before it asks for another.
+    var awaitsCauseOfEnd = false
 
     var isServed: Bool { servers.contains(where: \.isServing) }
 }
@@ -118,7 +120,8 @@ extension Planner {
             pinned: Set((planned.prefix(minimum) + leaving.prefix(minimum)).map(\.name)),
             loadSeconds: memory.loadSeconds.typical ?? settings.expectedSeconds ?? 0, overdueLoadSeconds: overdueLoadSeconds,
             usage: usage, history: memory.gpuHistory ?? GPUHistory(),
-            isInShortPause: tenancy != nil && memory.backoff.isInShortPause(now: now))
+            isInShortPause: tenancy != nil && memory.backoff.isInShortPause(now: now),
+            awaitsCauseOfEnd: memory.jobs.contains { $0.sharedJob == sharedJob && awaitsCause(ofEnd: $0, now: now) })
     }
 
     package mutating func onGrant(_ grant: GPUGrant, from sharedJob: String, now: Double) -> [Directive] {
@@ -185,7 +188,9 @@ extension Planner {
         for index in indices(where: \.isLive) {
             let name = memory.jobs[index].name
             guard let run = memory.jobs[index].run, run.defect == nil else { continue }
-            if let defect = demand.defects[name], now - replacedAt >= Thresholds.replacementSpacingSeconds {
+            // By the end of a scheduler's outage, the defect may be gone.
+            let mayReplace = isSchedulerAnswering && now - replacedAt >= Thresholds.replacementSpacingSeconds
+            if let defect = demand.defects[name], mayReplace {
                 memory.jobs[index].run?.defect = defect
                 replacedAt = now
             } else if !demand.withFaults.contains(name) || hostsAvoidedAt[name] != nil {
