@@ -8,12 +8,15 @@ extension SimulatedSite {
     /// Whether any node sends a model's requests to a server.
     func isAnswering(model: Int) -> Bool { nodes.contains { $0.tenants?.openServers(of: model).isEmpty == false } }
 
-    /// Whether a shared job is empty, and has the time or the command for none of the models that are asked for.
+    /// Whether a shared job is empty, and has the time, the command and enough sound GPUs for none of the models that are asked for.
     func isUseless(_ job: SimulatedJob) -> Bool {
         guard !script.tenants.isEmpty, job.servers.servers.isEmpty else { return false }
         let hasTime = job.walltime - job.runSeconds > DayScript.loadSeconds.upperBound + Self.longStepSeconds
-        let asked = (sessions.map(\.model) + pinnedModels).map(SimulatedTenants.name)
-        return !hasTime || asked.allSatisfy { job.version.commands[$0] == nil }
+        let soundGPUs = DayScript.sharedGPUs - Set(sharedFaults.faultyGPUs(on: job.host, now: now)).count
+        func canStart(_ model: Int) -> Bool {
+            job.version.commands[SimulatedTenants.name(of: model)] != nil && DayScript.sizes[model] <= Double(soundGPUs)
+        }
+        return !hasTime || !(sessions.map(\.model) + pinnedModels).contains(where: canStart)
     }
 
     mutating func sendRequestsToTenants() {
