@@ -53,13 +53,15 @@ def test_responses_streams_do_not_lower_the_limit_of_an_idle_server(start: Calla
         assert mesh.slots("b") >= before
 
 
+# Answers of a dozen tokens would end before vLLM has taken in the last of 32 requests, also without a node.
 @pytest.mark.parametrize("count, tokens, stream", [
-    pytest.param(32, 12, False, id="short-plain"), pytest.param(32, 12, True, id="short-streamed"),
+    pytest.param(32, 32, False, id="short-plain"), pytest.param(32, 32, True, id="short-streamed"),
     pytest.param(64, 16, False, id="measurement-plain", marks=pytest.mark.further),
     pytest.param(64, 16, True, id="measurement-streamed", marks=pytest.mark.further)])
 def test_completions_from_a_cold_start(start: Callable, vllm: Vllm, record_property: Callable, count: int, tokens: int,
                                        stream: bool):
     mesh, bodies = start(b=model(vllm.url)), completions(count, tokens, stream=stream)
+    assert mesh.slots("b") >= SEQUENCES
     compare(vllm, f"{count} completions, stream={stream}", bodies, lambda: send_all(mesh.ask, bodies), record_property)
 
 
