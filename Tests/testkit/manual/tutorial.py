@@ -32,6 +32,8 @@ ESCAPE_SEQUENCE = re.compile(r"\x1b\[[0-9;?]*[A-Za-z]|\r")
 LOG_LINE = re.compile(r"^\d{4}-\S+Z .*\n", re.MULTILINE)
 #: These run until the test ends.
 STARTS_NODE = ("meshnode share", "meshnode serve")
+#: A node prints one of these once its ports are open. The next step would fail before that.
+READY_TEXTS = ("the page is at", "listening:")
 #: These only report a state, and are repeated until they print what the page shows. All others get one attempt.
 REPEATED = ("meshnode models", "meshnode jobs")
 #: Wide enough that the length of a temporary folder's name never wraps a line.
@@ -184,6 +186,7 @@ class Tutorial(contextlib.ExitStack):
         return terminal.text
 
     def start_node(self, step: Step) -> str:
+        assert any(text in step.shown for text in READY_TEXTS), f"{step.place}: show the line that says it is ready"
         terminal = Terminal(self.machines[step.machine], f"exec {step.command}", {})
         self.callback(terminal.close)
         # The node's log goes on after the lines on the page.
