@@ -14,6 +14,7 @@ from collections.abc import Iterator
 import httpx
 
 from testkit.certificates import DAY, Authority
+from testkit.clients.answers import Streamed
 from testkit.processes import free_port, wait_for
 from testkit.rigs.harness import PROGRAM, run
 from testkit.rigs.nodes import TOKENS, serving, tell, write_configuration
@@ -192,14 +193,18 @@ class Traffic:
 
     def keep_asking(self, ends: threading.Event) -> None:
         while not ends.is_set():
+            is_done = False
             try:
                 question = f"Number {next(self.numbers)}."
-                text = self.node.ask(question, self.name, stream=True, max_tokens=self.tokens, **self.fields).text
+                response = self.node.ask(question, self.name, stream=True, max_tokens=self.tokens, **self.fields)
+                text = response.text
+                # Keep-alive comments follow `[DONE]` if the server stops just before it ends the body.
+                is_done = text.endswith("\n\n") and Streamed(response.status_code, response.headers, text).is_done
             except httpx.HTTPError as error:
                 text = repr(error)
             words = "".join(choice["delta"].get("content") or "" for event in events_of(text)
                             for choice in event.get("choices", [])).split()
-            if len(words) == self.tokens and text.endswith("data: [DONE]\n\n"):
+            if len(words) == self.tokens and is_done:
                 self.served[words[0]] += 1
             else:
                 self.failures.append(text[-300:])
