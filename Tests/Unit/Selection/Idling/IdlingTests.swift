@@ -3,7 +3,9 @@ import Testing
 
 @Suite struct IdlingTests {
     private static let firstSeeds: Range<UInt64> = 0..<40
-    private static let seedsThatFailed: [UInt64] = [700_048]
+    private static let seedsThatFailed: [UInt64] = [
+        700_048, 1_001_487, 1_008_086, 156_909_236, 156_909_245, 156_909_968, 993_486_858,
+    ]
 
     /// `IDLING_SEEDS=N` searches that many seeds from a random one on.
     private static let seeds: Range<UInt64> = {
@@ -28,7 +30,7 @@ import Testing
         }
     }
 
-    @Test(arguments: [(.ignoresOutsideLoad, 9), (.slowStartBans, 86)] as [(IdlingWorld.OldRule, UInt64)])
+    @Test(arguments: [(.ignoresOutsideLoad, 9), (.slowStartBans, 149)] as [(IdlingWorld.OldRule, UInt64)])
     func theSearchFindsTheFaultsOfOldRules(_ oldRule: IdlingWorld.OldRule, _ seed: UInt64) {
         #expect(!rule(seed: seed, with: oldRule).breaches.isEmpty)
         #expect(rule(seed: seed).breaches.isEmpty)

@@ -49,6 +49,7 @@ struct IdlingWorld {
         var attempts = AttemptPlan()
         /// When the current attempt began.
         var sentAt = 0.0
+        var hasAnswerBegun = false
         var moves = 0
         var site = 0
         var atEntry: TrackedRequest?
@@ -130,18 +131,32 @@ struct IdlingWorld {
         switch fault {
         case .slowFirstAnswer(let server, let duration): servers[server].firstStallSeconds = duration
         case .stall(let server, let duration): stall(server, for: duration)
-        case .outsideLoad(let server, let duration): servers[server].outsideLoad = seconds..<seconds + duration
+        case .outsideLoad(let server, let duration):
+            let start = max(seconds, servers[server].downUntil)
+            servers[server].outsideLoad = start..<start + duration
         case .siteStall(let site, let duration): sites[site].stalledUntil = seconds + duration
         case .outage(let server, let duration):
             // A site without servers would be another model state, which the studies cover.
             guard liveServers(at: servers[server].site).count > 1 else { return }
             for request in servers[server].requests.sorted() {
                 leave(server, request, usage: TrackedRequest.Usage())
-                sites[servers[server].site].queue.append(request)
-                requests[request].sentAt = seconds
+                retryAfterCrash(request, at: servers[server].site)
             }
             servers[server] = Server(site: servers[server].site, engine: Self.engine(slowness: history.slowness[server]))
             servers[server].downUntil = seconds + duration
+        }
+    }
+
+    /// A pool retries only a request whose answer has not begun. The others break, and their clients ask again.
+    private mutating func retryAfterCrash(_ request: Int, at site: Int) {
+        if requests[request].hasAnswerBegun {
+            sites[site].candidate.load.failed(now: now, startedAt: Self.nanoseconds(requests[request].sentAt))
+            requests[request].hasAnswerBegun = false
+            requests[request].attempts = AttemptPlan()
+            retries.append((seconds, request, false))
+        } else {
+            sites[site].queue.append(request)
+            requests[request].sentAt = seconds
         }
     }
 
@@ -223,17 +238,20 @@ struct IdlingWorld {
 
     private mutating func moveQueuedRequests() {
         for source in sites.indices {
-            for target in sites.indices where target != source {
+            for target in sites.indices where target != source && !isInBackoff(target) {
                 let count = QueueMove.count(waiting: sites[source].queue.count, to: sites[target].candidate.load.sample())
                 let moving = Set(sites[source].queue.reversed().filter(mayMove).prefix(count))
                 sites[source].queue.removeAll(where: moving.contains)
                 for request in moving.sorted() {
                     requests[request].moves += 1
+                    requests[request].attempts = AttemptPlan()
                     retries.append((seconds, request, false))
                 }
             }
         }
     }
+
+    private func isInBackoff(_ site: Int) -> Bool { choice.isInBackoff(sites[site].candidate.load.sample(), now: now) }
 
     private func mayMove(_ request: Int) -> Bool {
         let needs = needs(of: request)
@@ -349,6 +367,7 @@ struct IdlingWorld {
             rule.check(waitFrom: since, to: seconds, readingSeconds: readingSeconds)
         case .firstToken(let request):
             guard let (work, ticket) = requests[request].atServer else { return }
+            requests[request].hasAnswerBegun = true
             work.answerBegan(now: now)
             servers[server].pacer.pace.withLock { $0.onFirstToken(of: ticket, now: now) }
             requests[request].atEntry?.answerBegan(now: now)
