@@ -84,4 +84,5 @@ def test_the_trial_and_the_results_of_a_table_with_choices(user, tmp_path, model
     user.picture(picture_path(tmp_path, "demo-trial.png"))
     user.click("Run all 3", "button:enabled")
     user.sees("3 of 3 rows got an answer", f"These answers are simulated. {model} is")
+    user.sees("3 rows got a simulated answer", within=".methods")
     user.picture(picture_path(tmp_path, "demo-results.png"))

@@ -71,6 +71,24 @@ def test_kept_answers_keep_their_model_and_options(node):
     assert "earlier batch for the model m, options: none" in summary["methods"]
 
 
+def test_simulated_answers_are_counted_also_after_a_retry(node):
+    repeat = node.server.script
+
+    def simulate_or_repeat(handler, body):
+        if body["messages"][-1]["content"] == "simulate":
+            handler.answer(200, answering("yes") | {"system_fingerprint": "simulated by meshnode"})
+        else:
+            repeat(handler, body)
+
+    node.server.script = simulate_or_repeat
+    first = await_end(node.client, create(node.client, "a\nsimulate\nreal\ncut short\n"))["id"]
+    retry = node.client.post(f"/v1/batches/{first}/retry", json={"parameters": {"max_tokens": 100}})
+    for batch in (first, await_end(node.client, retry)["id"]):
+        assert summary_of(node, batch)["methods"].startswith("1 row got a simulated answer")
+    real = await_end(node.client, create(node.client, "a\nreal\n"))["id"]
+    assert "simulated" not in summary_of(node, real)["methods"]
+
+
 def test_the_successor_of_a_retired_model_is_named(node):
     node.configure(models=[entry(node.server, retires="2020-01-01", successor="n"), entry(node.server, "n")])
     [source] = summary_of(node, await_end(node.client, create(node.client, "a\nx\n"))["id"])["sources"]

@@ -13,6 +13,8 @@ struct AnswerOrigin: Codable, Sendable, Hashable {
     var time: UInt32?
     /// For an answer that a retry has kept: its index in `BatchTable.earlierSettings`, if those are known.
     var settingsIndex: Int?
+    /// True if a simulated model gave the answer, and otherwise nil.
+    var isSimulated: Bool?
 }
 
 extension AnswerOrigin {
@@ -30,6 +32,7 @@ extension AnswerOrigin {
             reportedModel: name(response?["body"]?["model"]),
             defaults: (response?["mesh"]?["defaults"]).map { String(decoding: $0.json, as: UTF8.self) },
             time: (response?["mesh"]?["answered_at"]?.integer).flatMap { UInt32(exactly: $0) })
+        if response?["body"]?["system_fingerprint"]?.text == SimulatedAnswer.fingerprint { isSimulated = true }
     }
 }
 

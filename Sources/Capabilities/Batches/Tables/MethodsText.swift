@@ -25,8 +25,13 @@ struct MethodsText {
 
     /// The batch's own question.
     var ownText: String {
-        let paragraphs: [[String]] = [overview, question, outcome, sources]
+        let paragraphs: [[String]] = [simulationWarning, overview, question, outcome, sources]
         return paragraphs.filter { !$0.isEmpty }.map { $0.joined(separator: "\n") + "\n" }.joined(separator: "\n")
+    }
+
+    private var simulationWarning: [String] {
+        guard summary.simulatedAnswers > 0 else { return [] }
+        return ["\(rowsText(summary.simulatedAnswers)) got a simulated answer, which is random. No model wrote it."]
     }
 
     private var overview: [String] {

@@ -24,6 +24,7 @@ struct TableSummary {
     private(set) var sources: [Source] = []
     /// The answered rows, by the defaults that the node added to them; nil where those were not recorded.
     private(set) var addedDefaults: [String?: Int] = [:]
+    private(set) var simulatedAnswers = 0
     private var groupSizes: [RowGroup: Int] = [:]
 
     /// - Parameter batch: the batch's object.
@@ -52,6 +53,7 @@ struct TableSummary {
         let groups = RowGroup.groups(of: row, census, choices: table.task.choices)
         for group in groups { groupSizes[group, default: 0] += 1 }
         guard groups.contains(.outcome(.answered)) else { return }
+        if row.origin?.isSimulated == true { simulatedAnswers += 1 }
         let defaults = row.origin?.defaults
         let hasRoom = addedDefaults[defaults] != nil || addedDefaults.count < Self.maxSources
         addedDefaults[hasRoom ? defaults : nil, default: 0] += 1

@@ -9,7 +9,6 @@ final class Generation {
     static let maxTokensPerWrite = 64
     /// A token due within this many nanoseconds counts as due now. It is far below the timer resolution.
     private static let tolerance: UInt64 = 1_000_000
-    static let fingerprint = "simulated by meshnode"
 
     let request: InferenceRequest
     let exchange: HTTPExchange
@@ -77,7 +76,7 @@ final class Generation {
     /// The common JSON prefix of every response and stream event.
     func opening(id: String, object: String) -> String {
         "{\"id\":\"\(id)\",\"object\":\"\(object)\",\"created\":\(server.created),\"model\":\(jsonQuoted(request.model)),"
-            + "\"system_fingerprint\":\"\(Self.fingerprint)\","
+            + "\"system_fingerprint\":\"\(SimulatedAnswer.fingerprint)\","
     }
 }
 
