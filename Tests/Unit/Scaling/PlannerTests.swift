@@ -144,6 +144,19 @@ struct PlannerTests {
         #expect(cluster.planner.status(now: cluster.now).state == .failed)
     }
 
+    @Test(arguments: [0.0, 20, 50, 100]) func submissionsThatTimeOutButArriveAreBackedOff(lateSeconds: Double) {
+        var cluster = VirtualCluster(min: 1)
+        cluster.lateSubmissionSeconds = lateSeconds
+        cluster.run(3600)
+        let gaps = zip(cluster.entries, cluster.entries.dropFirst()).map { $1.startsAt - $0.startsAt }
+        #expect(gaps.count > 5)
+        #expect(gaps.suffix(5).allSatisfy { $0 >= Thresholds.maxRejectionBackoffSeconds })
+        cluster.lateSubmissionSeconds = nil
+        cluster.run(600)
+        #expect(cluster.serving == 1)
+        #expect(cluster.live.count == 1)
+    }
+
     @Test func usersWhoMayNotStartTheModelCauseNoJob() {
         var cluster = warm(requests: 5, VirtualCluster { $0.idleSeconds = 600 })
         (cluster.requester, cluster.requests) = (.bystander, 5)

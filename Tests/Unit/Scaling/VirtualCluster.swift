@@ -7,6 +7,8 @@ struct VirtualCluster {
         let name: String
         var startsAt: Double
         var isOver = false
+        /// When listings begin to show it.
+        var visibleAt = 0.0
         /// Why it does not start.
         var obstacle: JobReport.WaitCause?
     }
@@ -32,6 +34,8 @@ struct VirtualCluster {
     var estimatedSlots: Int?
     /// Whether the node dies after the next submission, before it hears the id.
     var diesAtSubmission = false
+    /// If set, every submission times out, and listings show its job this much later.
+    var lateSubmissionSeconds: Double?
     private(set) var secondsWithoutServer = 0
     /// How far the node's clock is ahead of the scheduler's.
     private var clockLead = 0.0
@@ -97,7 +101,7 @@ struct VirtualCluster {
 
     mutating func list(startedJobsAs state: JobReport.State = .running) {
         guard isSchedulerUp else { return planner.onListingFailed("down", beganAt: now, now: now) }
-        let reports = (areListingsEmpty ? [] : entries).map { entry in
+        let reports = (areListingsEmpty ? [] : entries).filter { now >= $0.visibleAt }.map { entry in
             let elapsed = now - entry.startsAt
             var report = JobReport(id: entry.id, name: entry.name, state: state)
             report.gpus = 4
@@ -128,6 +132,11 @@ struct VirtualCluster {
                 if diesAtSubmission {
                     diesAtSubmission = false
                     return restart()
+                }
+                if let lateSubmissionSeconds {
+                    entries[entries.count - 1].visibleAt = now + lateSubmissionSeconds
+                    carryOut(planner.onSubmitted(job.name, .failure(LaunchError("timed out")), now: now))
+                    continue
                 }
                 carryOut(planner.onSubmitted(job.name, .success(id), now: now))
             case .cancel(let job):

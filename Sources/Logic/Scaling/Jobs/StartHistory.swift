@@ -21,6 +21,11 @@ package struct Backoff: Codable, Sendable, Equatable {
         /// What the job did, such as `ended (exit code 1)`.
         var cause: String
         var at: Double
+        /// True if a listing has shown a job whose submission seemed to fail, as after a timeout.
+        var hasReachedScheduler: Bool?
+
+        /// Whether a limit on the number of jobs may be the cause, which the end of another job would lift.
+        var mayBeLimit: Bool { stage == .submission && hasReachedScheduler != true }
     }
 
     /// The number of failures in a row. Jobs that were submitted together fail together, and count once.

@@ -56,7 +56,7 @@ extension Planner {
     /// The end of any of the account's jobs may lift the limit that has rejected a submission.
     private mutating func noteRoom(in reports: [JobReport]) {
         let count = reports.count { !$0.hasEnded }
-        if count < listedJobs, let failure = memory.backoff.failure, failure.stage == .submission {
+        if count < listedJobs, let failure = memory.backoff.failure, failure.mayBeLimit {
             memory.backoff.until = min(memory.backoff.until, failure.at + Thresholds.backoffSeconds.lowerBound)
         }
         listedJobs = count
@@ -80,6 +80,7 @@ extension Planner {
 
     private mutating func follow(_ index: Int, _ report: JobReport, now: Double) -> [Directive] {
         let before = memory.jobs[index]
+        if before.id == nil, before.hasFailed { memory.backoff.failure?.hasReachedScheduler = true }
         memory.jobs[index].id = report.id
         memory.jobs[index].visibleAt = min(before.visibleAt, listing.beganAt)
         memory.jobs[index].absence = nil
@@ -251,6 +252,9 @@ extension Planner {
             if memory.jobs[index].release == nil { memory.jobs[index].release = Job.Release(reason: reason) }
             memory.jobs[index].release?.cancelledAt = now
             return [.cancel(memory.jobs[index])]
+        }
+        if memory.jobs.contains(where: { $0.name == report.name && $0.hasFailed }) {
+            memory.backoff.failure?.hasReachedScheduler = true
         }
         var job = Job(
             name: "\(report.name)#\(report.id)", submittedAt: now, reason: "it was found at the scheduler", recipe: "",

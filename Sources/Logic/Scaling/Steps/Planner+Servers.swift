@@ -120,7 +120,7 @@ extension Planner {
         memory.jobs[index].phase = .ended(at: now)
         memory.jobs[index].contents = nil
         // A limit on the number of jobs may be what has rejected its successor.
-        if job.id != nil, memory.backoff.failure?.stage == .submission { memory.backoff.until = 0 }
+        if job.id != nil, memory.backoff.failure?.mayBeLimit == true { memory.backoff.until = 0 }
 
         guard job.isLive else { return [] }
         guard job.id != nil else {
