@@ -48,8 +48,9 @@ struct AttachmentPort: HTTPHandler {
         guard let range = try? await exchange.readBody(limit: AttachmentReport.maxBytes),
             let report = JSONCoding.decode(AttachmentReport.self, exchange.headBytes[range]), report.isValid
         else { return await fail(exchange, 400, "bad_body", "invalid report") }
-        let orders = report.inventory.flatMap { model.take($0, from: name) }
+        // The planner must hear that a job ends before it misses the job's servers. Otherwise they seem to have exited by themselves.
         let stop = model.take(report, from: name)
+        let orders = report.inventory.flatMap { model.take($0, from: name) }
         let body = JSONWriter.object {
             $0.field("stop", stop)
             $0.field("issuer", issuer())

@@ -131,7 +131,7 @@ class SharedJob(Job):
             if not self.warnings:
                 self.checks.poll(time.monotonic())
             if self.collect_ended() or time.monotonic() - reported_at >= REPORT_SECONDS:
-                stop = self.report("ending" if is_ending else "listening", inventory=self.inventory())
+                stop = self.report("ending" if self.warnings else "listening", inventory=self.inventory())
                 if stop or is_ending and not self.tenants or self.warnings > 1:
                     return self.stop(stop)
                 reported_at = time.monotonic()
