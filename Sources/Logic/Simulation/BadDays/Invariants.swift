@@ -75,14 +75,17 @@ struct Invariants {
             return other.node == job.node ? other.isServing : !other.hasEnded
         }
         let hasOtherOwner = others.contains { $0.node != job.node }
-        return others.count < neededServers(in: site) && !hasOtherOwner
+        return others.count < neededServers(in: site, knownAt: job.node) && !hasOtherOwner
     }
 
     /// The servers that the site needs in any case.
-    private func neededServers(in site: SimulatedSite) -> Int {
+    ///
+    /// - Parameter node: once the guests' budget is spent, only those of the site's own users count that this node can know of.
+    private func neededServers(in site: SimulatedSite, knownAt node: Int? = nil) -> Int {
         let servesGuests = !budget.mayRefuseGuests(in: site)
-        let isUsed = site.sessions.contains {
-            ($0.requester == .own || servesGuests) && !gpus.keepsFailing($0.model, in: site)
+        let isUsed = site.sessions.contains { session in
+            let isKnown = node.map { site.knows(session, at: $0) } ?? true
+            return (session.requester == .own && isKnown || servesGuests) && !gpus.keepsFailing(session.model, in: site)
         }
         let isPinned = site.pinnedModels.contains { !gpus.keepsFailing($0, in: site) }
         return max(site.script.settings.servers.minimum(at: site.calendarTime), isUsed || isPinned ? 1 : 0)

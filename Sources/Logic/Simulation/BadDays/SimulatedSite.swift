@@ -16,6 +16,8 @@ struct SimulatedSite {
         var startsAt = 0.0
         /// The planner's time, less the day's.
         var clockBase = DayScript.epoch
+        /// When it last saved before its latest crash.
+        var remembersUntil = 0.0
         var ownership = Ownership()
         /// The model's state as the other node sees it; nil unless this one offers to start it.
         var claim: Ownership.Offer?
@@ -196,6 +198,7 @@ struct SimulatedSite {
         nodes[index].tenants = nil
         nodes[index].claim = nil
         nodes[index].answers = []
+        nodes[index].remembersUntil = nodes[index].storedAt
         nodes[index].startsAt = max(until, now + 1)
     }
 
@@ -279,6 +282,11 @@ struct SimulatedSite {
     /// The jobs to which a node sends requests.
     func openServers(at node: Int) -> [String] {
         answering(at: node).filter { nodes[node].job(named: $0)?.acceptsRequests == true }
+    }
+
+    /// At its first step, a node has had no request of a session that began while it was down.
+    func knows(_ session: DayScript.Session, at node: Int) -> Bool {
+        now > nodes[node].startsAt || session.time.lowerBound <= nodes[node].remembersUntil
     }
 
     /// A request that finds no server asks a node that offers a start, unless the model has failed there.
