@@ -76,6 +76,20 @@ struct PlannerTests {
         #expect(cluster.planner.memory.jobs[0].hours.nodes * 3600 <= 300 + Thresholds.maxCounterLagSeconds)
     }
 
+    @Test(arguments: 0..<2) func aRestartedNodeKeepsTheServerThatStillAnswers(lost: Int) {
+        var cluster = VirtualCluster(min: 2, max: 2)
+        cluster.run(200)
+        var settings = cluster.planner.settings
+        (settings.servers.min, settings.servers.max) = (1, 1)
+        cluster.planner.onSettings(settings)
+        cluster.restart()
+        cluster.list()
+        _ = cluster.planner.onTick(Planner.Situation(), now: cluster.now)
+        cluster.entries[lost].isOver = true
+        cluster.run(60)
+        #expect(cluster.live.map(\.id) == ["\(1 - lost)"])
+    }
+
     @Test func aJobThatEndedWhileTheNodeWasDownIsReplacedWithoutAFailure() {
         var cluster = warm(requests: 5, VirtualCluster(min: 1))
         cluster.now += 4000

@@ -68,7 +68,10 @@ extension Planner {
 
     private mutating func releaseJobsWithoutServer(wanted: Int, reason: String, now: Double) -> [Directive] {
         let excess = max(memory.jobs.count(where: \.isPlanned) - wanted, 0)
-        let planned = indices { $0.isPlanned && !$0.isServing }.sorted { progress(of: $0) < progress(of: $1) }
+        // Which servers to keep shows only once they have had the time to reach a node that has restarted.
+        let awaitsServers = wanted > 0 && now - createdAt < Thresholds.reattachSeconds
+        let candidates = indices { $0.isPlanned && !$0.isServing && !(awaitsServers && $0.run?.readyAt != nil) }
+        let planned = candidates.sorted { progress(of: $0) < progress(of: $1) }
         var directives = planned.prefix(excess).map { release($0, reason) }
         // One that is being ended goes by itself, and may be requeued. The others may come back, until enough servers answer without them.
         let isReplaced = memory.jobs.count { $0.isPlanned && $0.isServing } >= wanted
