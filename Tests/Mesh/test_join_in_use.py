@@ -97,6 +97,21 @@ def test_models_are_offered_only_when_told(lab, is_offered):
             assert lab.ask_at_facility(model).status_code in (403, 404)
 
 
+def test_a_guest_is_refused_alike_while_a_model_is_not_loaded(lab):
+    key = share(lab)
+    join(lab)
+    restart(lab)
+    lab.await_answer(key, "big")
+    lab.ollama.cards.append({"id": "unused"})
+    wait_for("the facility has the catalog", lambda: "unused" in lab.facility.run("peers", "--json"), SECONDS)
+
+    answer = lab.ask_at_facility("unused")
+
+    assert answer.status_code == 403, answer.text
+    assert "its own users only" in answer.text
+    assert "unused" not in lab.ollama.loads
+
+
 def test_the_old_node_starts_until_the_file_is_replaced(lab):
     """The configuration is the last file that a join writes."""
     key, folder = share(lab), lab.workstation.shared

@@ -11,6 +11,8 @@ extension Choice {
         if let sites = needs.sites, !sites.contains(candidate.node.siteName) { return .siteNotAllowed }
         if let block = block(on: candidate, for: needs) { return .blocked(block) }
         if let excluded = policyExclusion(of: candidate, for: needs) { return excluded }
+        // Before the states, which would suggest that waiting helps.
+        if candidate.isReservedForItsSite { return .localOnly }
         if candidate.nodeState != .alive, candidate.nodeState != .suspect { return .unreachable(candidate.nodeState) }
         if candidate.isDraining, !candidate.isLocal { return .draining }
         if !asIfRunning, candidate.variant.state != .running { return .notRunning(candidate.variant.state) }
@@ -22,7 +24,6 @@ extension Choice {
     /// Why the variant cannot serve the request, whatever its state and that of its node.
     @inline(__always)
     public func mismatch(of candidate: Candidate, with needs: RequestNeeds) -> Exclusion? {
-        if !candidate.isLocal, candidate.variant.policy == "local" { return .localOnly }
         if !candidate.usableCapabilities.isSuperset(of: needs.capabilities) {
             return .lacks(needs.capabilities.subtracting(candidate.usableCapabilities))
         }

@@ -64,6 +64,15 @@ private let rules: [HardRule] = [
     HardRule(
         name: "local policy", needs: needs { _ in }, candidate: candidate("a") { $0.policy = "local" }, expected: .localOnly),
     HardRule(
+        name: "local policy, stopped", needs: needs { _ in },
+        candidate: candidate("a", state: .stopped) { $0.policy = "local" }, expected: .localOnly),
+    HardRule(
+        name: "local policy, unreachable", needs: needs { _ in },
+        candidate: candidate("a", node: .unreachable) { $0.policy = "local" }, expected: .localOnly),
+    HardRule(
+        name: "local policy, draining", needs: needs { _ in },
+        candidate: candidate("a", draining: true) { $0.policy = "local" }, expected: .localOnly),
+    HardRule(
         name: "local policy at home", needs: needs { _ in }, candidate: candidate("a", local: true) { $0.policy = "local" },
         expected: nil),
     HardRule(
