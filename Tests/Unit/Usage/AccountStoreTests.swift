@@ -92,6 +92,21 @@ private func sum(_ names: String?..., requests: Int, failures: Int = 0) -> Usage
         #expect(try await accounts.sums(.peer).allSatisfy { $0.nodeHours == nil })
     }
 
+    @Test func responsesOfUnderAMillisecondShareNodeHoursEqually() async throws {
+        let accounts = try Accounts()
+        for seconds in [0, 1800] {
+            let job = JobTime(job: "1.pbs", model: "m", nodes: 2, elapsedSeconds: seconds)
+            try await accounts.store.recordJobTimes([job], now: noon + UInt64(seconds) * 1000)
+        }
+        let rows = ["b/b1", "b/b1", "b/b1", "c/c1"].enumerated().map { id, entry in
+            var instant = row(id, entry: entry, server: "a/a1")
+            instant.milliseconds = 0
+            return instant
+        }
+        try await accounts.store.save(rows, now: noon + 1_800_000)
+        #expect(try await accounts.sums(.peer, scope: .served).map(\.nodeHours) == [0.75, 0.25])
+    }
+
     @Test func sumsAreGroupedAsQueried() async throws {
         let accounts = try Accounts()
         var failed = row(4, user: "bob@ornl.gov", server: nil, model: "n")

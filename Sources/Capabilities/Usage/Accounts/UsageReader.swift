@@ -58,7 +58,7 @@ actor UsageReader {
                 SELECT day, \(columns) FROM recent WHERE isAsked AND scope & ?3 \(ownerFilter))
                 \(isTimed ? Self.paces : "")
             SELECT \(query.by.map(\.expression).joined(separator: ", ")), sum(requests), sum(failures),
-                sum(inputTokens), sum(outputTokens), sum(cachedTokens), \(isTimed ? "sum(milliseconds * pace)" : "NULL")
+                sum(inputTokens), sum(outputTokens), sum(cachedTokens), \(isTimed ? Self.nodeHours : "NULL")
             FROM used \(isTimed ? "LEFT JOIN paces USING(day, model)" : "")
             \(query.isBetweenSites ? "WHERE \(Self.betweenSites)" : "")
             GROUP BY \(numbers)
@@ -104,21 +104,25 @@ actor UsageReader {
     private static let betweenSites =
         "server != '' AND substr(entry, 1, instr(entry, '/')) != substr(server, 1, instr(server, '/'))"
 
-    /// Node hours per millisecond of response time, by day and model. A day's responses share all the time that its jobs used.
+    private static let nodeHours = "sum(iif(isByRequest, requests, milliseconds) * pace)"
+
+    /// Node hours per millisecond of response time, by day and model. A day's responses share all the time that its jobs used. If none of
+    /// them took a whole millisecond, the pace is per request.
     private static let paces = """
         , busy AS (
-            SELECT day, model, sum(milliseconds) AS milliseconds FROM (
-                SELECT at / \(AccountTables.dayMilliseconds) AS day, model, milliseconds FROM accounts
+            SELECT day, model, sum(milliseconds) AS milliseconds, sum(requests) AS requests FROM (
+                SELECT at / \(AccountTables.dayMilliseconds) AS day, model, milliseconds, requests FROM accounts
                 WHERE at >= ?1 / \(AccountTables.dayMilliseconds) * \(AccountTables.dayMilliseconds)
                     AND at / \(AccountTables.dayMilliseconds) <= (?2 - 1) / \(AccountTables.dayMilliseconds) AND scope & ?3
                 UNION ALL
-                SELECT day, model, milliseconds FROM totals
+                SELECT day, model, milliseconds, requests FROM totals
                 WHERE day >= ?1 / \(AccountTables.dayMilliseconds) AND day <= (?2 - 1) / \(AccountTables.dayMilliseconds) AND scope & ?3
                 UNION ALL
-                SELECT day, model, milliseconds FROM recent WHERE scope & ?3)
+                SELECT day, model, milliseconds, requests FROM recent WHERE scope & ?3)
             GROUP BY day, model),
         paces AS (
-            SELECT day, model, seconds / 3600 / busy.milliseconds AS pace FROM nodeTimes JOIN busy USING(day, model)
-            WHERE busy.milliseconds > 0)
+            SELECT day, model, busy.milliseconds = 0 AS isByRequest,
+                seconds / 3600 / iif(busy.milliseconds = 0, busy.requests, busy.milliseconds) AS pace
+            FROM nodeTimes JOIN busy USING(day, model))
         """
 }
