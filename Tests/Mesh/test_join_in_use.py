@@ -110,6 +110,7 @@ def test_a_guest_is_refused_alike_while_a_model_is_not_loaded(lab):
     assert answer.status_code == 403, answer.text
     assert "its own users only" in answer.text
     assert "unused" not in lab.ollama.loads
+    assert [model["id"] for model in lab.call_facility("GET", "/v1/models").json()["data"]] == ["big"]
 
 
 def test_the_old_node_starts_until_the_file_is_replaced(lab):

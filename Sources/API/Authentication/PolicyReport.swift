@@ -55,8 +55,6 @@ struct PolicyVerdict {
         self.candidate = candidate
         if let entryRefusal {
             refusal = entryRefusal.description
-        } else if !candidate.isLocal, candidate.variant.policy == "local" {
-            refusal = Exclusion.localOnly.description
         } else {
             refusal = choice.policyExclusion(of: candidate, for: needs)?.description
         }

@@ -42,9 +42,7 @@ extension FirstCapability {
         let view = meshState.view
         for id in view.models {
             guard let routes = view.routes[id], api.mayUse(routes, needs, caller) else { continue }
-            let usable = routes.candidates.filter {
-                meshState.choice.permits($0, for: needs) && ($0.isLocal || $0.variant.policy != "local")
-            }
+            let usable = routes.candidates.filter { meshState.choice.permits($0, for: needs) }
             for (site, candidates) in Dictionary(grouping: usable, by: \.node.siteName) {
                 guard let model = FirstModel(id: id, candidates) else { continue }
                 sites[site, default: FirstCluster(name: site, models: [], isUp: false)].models.append(model)

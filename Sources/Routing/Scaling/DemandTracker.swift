@@ -50,7 +50,7 @@ public final class DemandTracker: Sendable {
     /// Whether a candidate may serve a request once it and its node are up.
     private func mayEverServe(_ candidate: Candidate, _ needs: RequestNeeds) -> Bool {
         needs.sites?.contains(candidate.node.site) ?? true && state.choice.block(on: candidate, for: needs) == nil
-            && state.choice.policyExclusion(of: candidate, for: needs) == nil && !candidate.isReservedForItsSite
+            && state.choice.policyExclusion(of: candidate, for: needs) == nil
             && state.choice.mismatch(of: candidate, with: needs) == nil
     }
 

@@ -234,15 +234,14 @@ class Lab(contextlib.ExitStack):
     def invitation(self, site: str = "physics") -> str:
         return self.facility.run("federation", "invite", site)
 
-    def ask_at_facility(self, model: str) -> httpx.Response:
+    def call_facility(self, method: str, path: str, body: object = None) -> httpx.Response:
         token = (self.facility.home / "hpc/operator.token").read_text().strip()
         with self.facility.host.entered():
-            return httpx.post(
-                f"http://127.0.0.1:{PORT}/v1/chat/completions",
-                json=question(model),
-                headers=bearer(token),
-                timeout=SECONDS,
-            )
+            url = f"http://127.0.0.1:{PORT}{path}"
+            return httpx.request(method, url, json=body, headers=bearer(token), timeout=SECONDS)
+
+    def ask_at_facility(self, model: str) -> httpx.Response:
+        return self.call_facility("POST", "/v1/chat/completions", question(model))
 
 
 @contextlib.contextmanager

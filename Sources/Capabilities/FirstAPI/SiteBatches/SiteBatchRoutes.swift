@@ -78,9 +78,7 @@ extension FirstCapability {
         try api.checkKey(caller, model: found.id)
         let capable = atSite.filter { $0.variant.backend == "globusCompute" && $0.node.federation == nil }
         guard let first = capable.first else { throw APIError(noBatchesAt: place.cluster) }
-        let permitted = capable.filter {
-            meshState.choice.permits($0, for: needs) && ($0.isLocal || $0.variant.policy != "local")
-        }
+        let permitted = capable.filter { meshState.choice.permits($0, for: needs) }
         guard !permitted.isEmpty else {
             let reason = meshState.choice.policyExclusion(of: first, for: needs).map { ": \($0)" } ?? ""
             throw APIError(403, code: "access_denied", "Permission denied to model '\(found.id)'\(reason)")

@@ -65,9 +65,6 @@ public final class Candidate: Sendable {
         vouchingHash = vouching.hashValue
     }
 
-    /// Whether `policy: "local"` keeps this node's requests from it.
-    public var isReservedForItsSite: Bool { !isLocal && variant.policy == "local" }
-
     /// Whether the variant has these capabilities, or is not known to lack them.
     public func mayHave(_ needed: Capabilities) -> Bool { usableCapabilities.isSuperset(of: needed) }
 

@@ -11,8 +11,6 @@ extension Choice {
         if let sites = needs.sites, !sites.contains(candidate.node.siteName) { return .siteNotAllowed }
         if let block = block(on: candidate, for: needs) { return .blocked(block) }
         if let excluded = policyExclusion(of: candidate, for: needs) { return excluded }
-        // Before the states, which would suggest that waiting helps.
-        if candidate.isReservedForItsSite { return .localOnly }
         if candidate.nodeState != .alive, candidate.nodeState != .suspect { return .unreachable(candidate.nodeState) }
         if candidate.isDraining, !candidate.isLocal { return .draining }
         if !asIfRunning, candidate.variant.state != .running { return .notRunning(candidate.variant.state) }
@@ -108,6 +106,7 @@ extension Choice {
             return .data(refusal)
         }
         if candidate.variant.highAssurance, !candidate.isLocal { return .highAssurance(api: candidate.api) }
+        if !candidate.isLocal, candidate.variant.policy == "local" { return .localOnly }
         if needs.ignoresAccess { return nil }
         guard let vouching = candidate.vouching, let user = needs.user?.identity else {
             return accessExclusion(candidate, needs.user?.identity, needs)
