@@ -52,7 +52,7 @@ def pytest_collection_modifyitems(items: list[pytest.Function]) -> None:
     items.sort(key=lambda item: places.get(item.path.name, len(LONGEST_FILES)))
     first_level = {test for tests in read_first_level(FIRST_LEVEL_LIST.read_text()).values() for test in tests}
     for item in items:
-        if f"{item.path.name}::{item.originalname}" in first_level:
+        if f"{item.path.parent.name}/{item.path.name}::{item.originalname}" in first_level:
             item.add_marker("first_level")
         if asks_real_model_at_its_own_site(item):
             item.add_marker("long")

@@ -152,7 +152,7 @@ def test_all_draws_new_cells_and_says_how_to_repeat_them(project: Checkout):
                 "check-clients -m long", "check-openid \n",
                 "check-slurm -k six_real_models", "check-pbs -k six_real_models", "check-pbs -k not six_real_models",
                 "check-vllm --all -k test_turns.py", "check-vllm --all -k not test_turns.py", "growth --program",
-                "Tests/Mesh -m long", "Tests/Mesh/test_ways_and_rules.py\n", "Tests/Compatibility -n 2 -m long",
+                "Tests/Mesh -m long", "Tests/Mesh/rules/test_ways_and_rules.py\n", "Tests/Compatibility -n 2 -m long",
                 "--all --long --part scenarios", "--all --long --part long/idle"])])
 def test_a_higher_level_runs_its_parts(project: Checkout, level: str, expected: list[str]):
     project.run("scripts/test", level, OPENPBS="openpbs")

@@ -35,7 +35,7 @@ PROGRAMS_OF_NEED = {
 
 
 def read_first_level(text: str) -> dict[str, list[str]]:
-    """The tests of each page, as `FILE::FUNCTION`."""
+    """The tests of each page, as `FOLDER/FILE::FUNCTION`."""
     tests_by_page: dict[str, list[str]] = {}
     tests: list[str] = []
     for line in text.splitlines():

@@ -2,7 +2,7 @@
 # The first level of scripts/test, which reads this file. It shares the build of scripts/demo.
 
 # Prints the tests of Tests/Mesh/first_level.txt, as arguments for pytest. It then collects no other file.
-listed_mesh_tests() { sed -n 's|^  *test_|Tests/Mesh/test_|p' Tests/Mesh/first_level.txt | LC_ALL=C sort -u; }
+listed_mesh_tests() { sed -n 's|^  *|Tests/Mesh/|p' Tests/Mesh/first_level.txt | LC_ALL=C sort -u; }
 
 run_level() { # [argument of pytest...]
     start_run

@@ -122,7 +122,7 @@ import Testing
         #expect(try edwardsKey().publicKey().kind == .other("ED25519"))
     }
 
-    /// The test process does not run in FIPS mode. Tests/Mesh/test_fips.py covers that mode.
+    /// The test process does not run in FIPS mode. Tests/Mesh/operate/test_fips.py covers that mode.
     @Test func fipsIsOffByDefault() {
         #expect(!FIPS.isOn && FIPS.module == nil)
     }

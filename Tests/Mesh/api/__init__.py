@@ -1,0 +1,1 @@
+"""The APIs of OpenAI, Anthropic and FIRST, as their SDKs and plain HTTP meet them."""

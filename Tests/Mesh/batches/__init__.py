@@ -1,0 +1,1 @@
+"""Batches and tables, by the routes, the commands and the users' page."""

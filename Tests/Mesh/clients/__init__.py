@@ -1,0 +1,1 @@
+"""What users run: frameworks, `meshnode setup`, `meshnode connect` and the users' page."""

@@ -1,0 +1,1 @@
+"""Between sites: joining and leaving, trust, links, gossip and the network."""

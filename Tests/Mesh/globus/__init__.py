@@ -1,0 +1,1 @@
+"""Models behind Globus Compute, against its emulation."""

@@ -1,0 +1,1 @@
+"""Servers in jobs of Slurm and PBS, with stand-ins for the schedulers."""

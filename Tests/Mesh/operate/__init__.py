@@ -1,0 +1,1 @@
+"""Operating a node: commands, monitoring, reloads, replicas, stored state and bad days."""

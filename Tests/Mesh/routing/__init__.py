@@ -1,0 +1,1 @@
+"""Which site and model get a request, and where it goes after a failure."""

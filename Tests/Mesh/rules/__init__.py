@@ -1,0 +1,1 @@
+"""A site's rules: logins, access, data labels, quotas and queues."""

@@ -1,0 +1,1 @@
+"""A node and the inference servers, pools and services behind it."""
