@@ -18,6 +18,7 @@ import httpx
 from cloud import Cloud
 
 from testkit.certificates import Authority
+from testkit.clients.chat import chat_body
 from testkit.isolation import check, libc
 from testkit.processes import wait_for
 from testkit.real.slurm import PATH, Slurm
@@ -202,7 +203,7 @@ class Facility(contextlib.ExitStack):
                         SECONDS)
 
     def request(self, site: str = "hub", headers: dict | None = None, **fields: object) -> dict:
-        body = {"model": MODEL, "max_tokens": 8, "messages": [{"role": "user", "content": "Hello."}], **fields}
+        body = chat_body(MODEL, max_tokens=8) | fields
         return {"method": "POST", "url": f"{self.nodes[site].api}/v1/chat/completions", "json": body,
                 "timeout": SECONDS, "headers": {**HEADERS, **(headers or {})}}
 

@@ -74,7 +74,7 @@ class User:
     def set_up(self, node, model="lab/coder"):
         return self.run(PROGRAM, "setup", "codex", "--model", model, "--node", node.api)
 
-    def ask(self, server, *options):
+    def run_codex(self, server, *options):
         """What Codex has printed, and the first request that the server got."""
         server.bodies.clear()
         done = self.run(self.codex, "exec", "--sandbox", "danger-full-access", *options, "Fix the typo.")
@@ -93,7 +93,7 @@ def user(tmp_path, installed):
 @pytest.mark.parametrize("model", ["lab/coder", "coder"])
 def test_codex_applies_a_patch_through_two_nodes_without_a_warning(sites, user, model):
     user.set_up(sites.b, model)
-    printed, _ = user.ask(sites.server)
+    printed, _ = user.run_codex(sites.server)
     assert (user.project / "note.txt").read_text() == "the note\n", printed
     assert "warning" not in printed.lower() and "error" not in printed.lower(), printed
 
@@ -108,11 +108,11 @@ def test_codex_lists_the_models_with_their_context(sites, user):
 
 def test_codex_keeps_the_instructions_that_it_has_without_a_catalog(sites, user):
     user.set_up(sites.b)
-    _, with_catalog = user.ask(sites.server)
+    _, with_catalog = user.run_codex(sites.server)
     lines = user.settings_file.read_text().splitlines(keepends=True)
     ours = ("model_catalog_url", "model_instructions_file")
     user.settings_file.write_text("".join(line for line in lines if not line.startswith(ours)))
-    _, without = user.ask(sites.server, "--model", "small")
+    _, without = user.run_codex(sites.server, "--model", "small")
     instructions = (user.home / ".codex/meshnode-instructions.md").read_text().strip()
     assert len(instructions) > 10_000
     for body in (with_catalog, without):
@@ -123,7 +123,7 @@ def test_without_codex_on_the_path_it_gets_the_nodes_short_instructions(sites, u
     user.path = os.environ["PATH"]
     done = user.set_up(sites.b)
     assert "codex was not found" in done.stdout + done.stderr
-    printed, body = user.ask(sites.server)
+    printed, body = user.run_codex(sites.server)
     assert text(body["messages"][0]["content"]).startswith("You are a coding agent in a terminal.")
     assert (user.project / "note.txt").read_text() == "the note\n", printed
 
@@ -134,7 +134,7 @@ def test_a_users_own_instructions_stay(sites, user):
     user.settings_file.parent.mkdir()
     user.settings_file.write_text(f'model_instructions_file = "{own}"\n')
     user.set_up(sites.b)
-    assert text(user.ask(sites.server)[1]["messages"][0]["content"]).startswith("Speak like a pirate.")
+    assert text(user.run_codex(sites.server)[1]["messages"][0]["content"]).startswith("Speak like a pirate.")
 
 
 def test_alcf_ai_configures_an_agent_from_a_nodes_list(sites, user, installed):

@@ -88,12 +88,12 @@ def test_tokens_are_counted_as_the_server_does(mesh: Mesh):
 
 
 def test_the_server_decides_what_fits(mesh: Mesh):
-    def ask(text: str) -> httpx.Response:
+    def post_without_content_type(text: str) -> httpx.Response:
         body = {"model": "used", "max_tokens": 1, "messages": [{"role": "user", "content": text}]}
         return mesh.post(mesh.node("alpha"), "/v1/chat/completions", content=json.dumps(body))
 
-    assert ask("-" * 9 * CONTEXT_TOKENS).status_code == 200
-    refused = ask("7" * 2 * CONTEXT_TOKENS)
+    assert post_without_content_type("-" * 9 * CONTEXT_TOKENS).status_code == 200
+    refused = post_without_content_type("7" * 2 * CONTEXT_TOKENS)
     assert refused.status_code == 400 and "context" in refused.text
 
 

@@ -6,10 +6,10 @@ import threading
 
 import pytest
 
+from testkit.clients.chat import bearer
 from testkit.clients.tables import create, csv_of, rows_of
 from testkit.processes import wait_for
 from testkit.rigs.job_sites import OPERATOR, SECONDS, Traffic, model
-from testkit.rigs.lab import bearer
 from testkit.rigs.replicas import Replicas, await_own_answer, nginx, stop
 
 CLIENTS = 6

@@ -11,7 +11,7 @@ BODY = json.dumps({"model": MODEL, "max_tokens": 4, "messages": [{"role": "user"
 served, failures = [0] * 4, []
 
 
-def ask(index: int) -> None:
+def keep_asking(index: int) -> None:
     connection = None
     while not END.exists():
         # Half of the clients make a connection for each request.
@@ -29,7 +29,7 @@ def ask(index: int) -> None:
             connection = None
 
 
-threads = [threading.Thread(target=ask, args=(index,)) for index in range(len(served))]
+threads = [threading.Thread(target=keep_asking, args=(index,)) for index in range(len(served))]
 for thread in threads:
     thread.start()
 for thread in threads:

@@ -16,6 +16,7 @@ from lemonldap import LemonLDAP
 from providers import ASSURANCE, CLI, NODE, OTHER, Provider, expect, new_browser
 
 from testkit.certificates import Authority
+from testkit.clients.chat import bearer, chat
 from testkit.clients.local_proxy import connected
 from testkit.clients.user import User, page_of
 from testkit.inference.stub import CHAT_MODEL, Stub
@@ -35,17 +36,12 @@ class Federation:
     providers: dict[str, Provider]
     apis: dict[str, str]
 
+    def get(self, token: str, path: str, site: str = "entry") -> httpx.Response:
+        with new_browser() as client:
+            return client.get(self.apis[site] + path, headers=bearer(token))
+
     def token(self, name: str, user: str, **options: object) -> str:
         return ("laboratory~" if name == "laboratory" else "") + self.providers[name].token(user, **options)
-
-    def ask(self, token: str, path: str, body: dict | None = None, site: str = "entry") -> httpx.Response:
-        with new_browser() as client:
-            return client.request("POST" if body else "GET", self.apis[site] + path, json=body,
-                                  headers={"Authorization": f"Bearer {token}"})
-
-    def chat(self, token: str, model: str = "open", site: str = "entry") -> httpx.Response:
-        body = {"model": model, "messages": [{"role": "user", "content": "Hello."}]}
-        return self.ask(token, "/v1/chat/completions", body, site)
 
 
 def models(providers: list[Provider], stub: Stub) -> list[dict]:
@@ -89,32 +85,34 @@ def federation(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Federation]
             tell(path, admissions)
             stack.enter_context(serving(path, {"CLIENT_SECRET": NODE.secret}))
         made = Federation(providers, apis)
-        wait_for("all answer", lambda: all(made.chat(TOKENS["user"], site=site).is_success for site in apis), SECONDS)
-        wait_for("all are known", lambda: apis["narrow"] in made.ask("x", "/.well-known/meshnode").text, SECONDS)
+        wait_for("all answer", lambda: all(chat(made.apis[site], TOKENS["user"], "open").is_success for site in apis),
+                 SECONDS)
+        wait_for("all are known", lambda: apis["narrow"] in made.get("x", "/.well-known/meshnode").text, SECONDS)
         yield made
 
 
 @each_issuer
 def test_groups_entitlements_and_assurance(federation: Federation, name: str):
     alice, bob = (federation.token(name, user) for user in ("alice", "bob"))
-    expect(federation.chat(bob))
+    expect(chat(federation.apis["entry"], bob, "open"))
     for model, part in [("physics", "group"), ("entitled", "group"), ("assured", "assurance")]:
-        expect(federation.chat(alice, model))
-        assert f"the {part} rule of model {model}" in expect(federation.chat(bob, model), 403).text
+        expect(chat(federation.apis["entry"], alice, model))
+        assert f"the {part} rule of model {model}" in expect(chat(federation.apis["entry"], bob, model), 403).text
 
 
 def test_globus_users_come_as_before(federation: Federation):
-    expect(federation.chat("token-of-alice@anl.gov", "physics"))
-    expect(federation.chat("token-of-bob@anl.gov", "physics"), 403)
-    assert "NAME~TOKEN" in expect(federation.chat("unknown"), 401).text
+    expect(chat(federation.apis["entry"], "token-of-alice@anl.gov", "physics"))
+    expect(chat(federation.apis["entry"], "token-of-bob@anl.gov", "physics"), 403)
+    assert "NAME~TOKEN" in expect(chat(federation.apis["entry"], "unknown", "open"), 401).text
 
 
 @each_issuer
 def test_tokens_for_something_else(federation: Federation, name: str):
-    assert "another service" in expect(federation.chat(federation.token(name, "alice", client=OTHER)), 401).text
+    foreign = federation.token(name, "alice", client=OTHER)
+    assert "another service" in expect(chat(federation.apis["entry"], foreign, "open"), 401).text
     tokens = federation.providers[name].tokens("alice")
     for token in [tokens["id_token"], f"{name}~{tokens['id_token']}", f"{name}~{tokens['refresh_token']}"]:
-        expect(federation.chat(token), 401)
+        expect(chat(federation.apis["entry"], token, "open"), 401)
 
 
 @pytest.mark.parametrize(("name", "options"), [
@@ -141,7 +139,7 @@ def test_login_by_command(federation: Federation, tmp_path: pathlib.Path, name: 
     for _ in range(3):
         tokens.add(user.succeed("token").stdout.strip())
         user.age(3600)
-    assert [federation.chat(token, "physics").status_code for token in tokens] == [200] * 3
+    assert [chat(federation.apis["entry"], token, "physics").status_code for token in tokens] == [200] * 3
     user.environment |= {"XDG_RUNTIME_DIR": str(tmp_path), "DBUS_SESSION_BUS_ADDRESS": f"unix:path={tmp_path}/none"}
     clock = Clock(tmp_path)
     user.environment |= clock.environment
@@ -172,25 +170,25 @@ def test_a_key_from_the_login_page(federation: Federation, name: str):
         expect(browser.get(back.replace(f"issuer={name}", "issuer=globus")), 400)
         ticket = re.search(r'name="ticket" value="(.*?)"', expect(browser.get(back)).text)[1]
         made = expect(browser.post("/login/key", data={"ticket": ticket, "name": "laptop", "days": "7"}))
-    expect(federation.chat(re.search(r"<code>(mk_.*?)</code>", made.text)[1], "physics"))
+    expect(chat(federation.apis["entry"], re.search(r"<code>(mk_.*?)</code>", made.text)[1], "physics"))
     actor = f"alice@{provider.domain} ({provider.issuer}#"
-    wait_for("the audit entry", lambda: actor in json.dumps(federation.ask(TOKENS["operator"], "/mesh/audit").json()),
+    wait_for("the audit entry", lambda: actor in json.dumps(federation.get(TOKENS["operator"], "/mesh/audit").json()),
              SECONDS)
 
 
 def test_vouching(federation: Federation):
-    expect(federation.chat(federation.token("university", "alice"), "physics", "narrow"))
-    refused = expect(federation.chat(federation.token("laboratory", "alice"), "physics", "narrow"), 403)
+    expect(chat(federation.apis["narrow"], federation.token("university", "alice"), "physics"))
+    refused = expect(chat(federation.apis["narrow"], federation.token("laboratory", "alice"), "physics"), 403)
     assert "may not vouch for users of laboratory.example" in refused.text
 
 
 @each_issuer
 def test_quotas_and_accounts_follow_the_user(federation: Federation, name: str):
     tokens = [federation.token(name, user) for user in ("alice", "alice", "bob")]
-    assert [federation.chat(token, "scarce").status_code for token in tokens] == [200, 429, 200]
+    assert [chat(federation.apis["entry"], token, "scarce").status_code for token in tokens] == [200, 429, 200]
 
     def booked() -> set[tuple[str, str]]:
-        usage = federation.ask(TOKENS["operator"], "/mesh/usage?scope=served&by=user,institution", site="server")
+        usage = federation.get(TOKENS["operator"], "/mesh/usage?scope=served&by=user,institution", site="server")
         return {(row["user"], row["institution"]) for row in usage.json()["rows"]}
 
     domain = federation.providers[name].domain
@@ -199,26 +197,27 @@ def test_quotas_and_accounts_follow_the_user(federation: Federation, name: str):
 
 @pytest.mark.parametrize("algorithm", ["PS256", "ES256", "RS256"])
 def test_key_rotation(federation: Federation, algorithm: str):
-    expect(federation.chat(federation.token("university", "bob")))
+    expect(chat(federation.apis["entry"], federation.token("university", "bob"), "open"))
     unseen = federation.token("university", "alice")
     federation.providers["university"].rotate_keys(algorithm)
-    expect(federation.chat(federation.token("university", "alice")))
-    expect(federation.chat(unseen), 401)
+    expect(chat(federation.apis["entry"], federation.token("university", "alice"), "open"))
+    expect(chat(federation.apis["entry"], unseen, "open"), 401)
 
 
 def test_an_outage(federation: Federation):
     known, unseen = ({name: federation.token(name, user) for name in federation.providers} for user in ("alice", "bob"))
     for token in known.values():
-        expect(federation.chat(token))
+        expect(chat(federation.apis["entry"], token, "open"))
     for provider in federation.providers.values():
         provider.stop()
     # Forgeries make the node ask for new keys in vain. That must not lock out anybody else.
     for letter in "ABCD":
-        expect(federation.chat(known["university"] + letter), 503)
+        expect(chat(federation.apis["entry"], known["university"] + letter, "open"), 503)
     for token in [*known.values(), unseen["university"], "token-of-carol@anl.gov"]:
-        expect(federation.chat(token))
-    refused = expect(federation.chat(unseen["laboratory"]), 503)
+        expect(chat(federation.apis["entry"], token, "open"))
+    refused = expect(chat(federation.apis["entry"], unseen["laboratory"], "open"), 503)
     assert federation.providers["laboratory"].issuer in refused.text and refused.headers["retry-after"]
     for provider in federation.providers.values():
         provider.start()
-    wait_for("the token is accepted", lambda: federation.chat(unseen["laboratory"]).is_success, SECONDS)
+    wait_for("the token is accepted", lambda: chat(federation.apis["entry"], unseen["laboratory"], "open").is_success,
+             SECONDS)

@@ -71,7 +71,7 @@ class Federation(Mesh):
             "sites": [{"site": "a"}, *({"site": site, "models": [entry]} for site, entry in models.items())]}))
         super().__init__(topology, folder)
 
-    def ask(self, path: str, body: dict, at: str = "a", headers: dict | None = None) -> httpx.Response:
+    def infer(self, path: str, body: dict, at: str = "a", headers: dict | None = None) -> httpx.Response:
         return httpx.post(self.node(at).api + path, json={"model": MODEL, **body}, timeout=SECONDS,
                           headers={**self.headers("user"), **(headers or {})})
 

@@ -55,7 +55,7 @@ def test_the_answer_is_the_servers(mesh: Federation, vllm: Vllm, path: str, stre
     body = request(path, stream=stream)
     if stream and path in (CHAT, COMPLETIONS):
         body["stream_options"] = {"include_usage": True}
-    direct, answer = summary(vllm.post(path, body)), mesh.ask(path, body)
+    direct, answer = summary(vllm.post(path, body)), mesh.infer(path, body)
     assert all(direct.values()) and summary(answer) == direct
     mesh.assert_counted(answer, *direct["usage"][-2:])
 
@@ -63,14 +63,14 @@ def test_the_answer_is_the_servers(mesh: Federation, vllm: Vllm, path: str, stre
 @each_delivery
 @pytest.mark.parametrize("path", ROUTES)
 def test_the_answer_has_the_public_name(mesh: Federation, path: str, stream: bool):
-    assert set(values(parts(mesh.ask(path, request(path, 2, stream=stream))), "model")) == {MODEL}
+    assert set(values(parts(mesh.infer(path, request(path, 2, stream=stream))), "model")) == {MODEL}
 
 
 @each_delivery
 @pytest.mark.parametrize("path", [CHAT, COMPLETIONS])
 def test_fingerprint_and_no_usage_that_was_not_asked_for(mesh: Federation, vllm: Vllm, path: str, stream: bool):
     body = request(path, 2, stream=stream)
-    direct, relayed = parts(vllm.post(path, body)), parts(mesh.ask(path, body))
+    direct, relayed = parts(vllm.post(path, body)), parts(mesh.infer(path, body))
     assert values(relayed, "usage") == values(direct, "usage")
     assert set(values(relayed, "system_fingerprint")) == {direct[-1]["system_fingerprint"]}
 
@@ -80,12 +80,12 @@ def test_logprobs(mesh: Federation, vllm: Vllm, stream: bool):
     body = request(CHAT, 2, stream=stream, logprobs=True, top_logprobs=2)
     direct = values(parts(vllm.post(CHAT, body)), "logprob")
     assert len(direct) == 6
-    assert values(parts(mesh.ask(CHAT, body)), "logprob") == pytest.approx(direct, abs=1e-3)
+    assert values(parts(mesh.infer(CHAT, body)), "logprob") == pytest.approx(direct, abs=1e-3)
 
 
 @each_delivery
 def test_a_tool_call(mesh: Federation, stream: bool):
-    found = parts(mesh.ask(CHAT, request(CHAT, 60, stream=stream, tools=TOOLS[CHAT], structured_outputs=FORCED_CALL)))
+    found = parts(mesh.infer(CHAT, request(CHAT, 60, stream=stream, tools=TOOLS[CHAT], structured_outputs=FORCED_CALL)))
     assert values(found, "name") == ["weather"] and values(found, "finish_reason") == ["tool_calls"]
     assert json.loads("".join(values(found, "arguments"))) == {"city": "Oslo"}
 
@@ -93,7 +93,7 @@ def test_a_tool_call(mesh: Federation, stream: bool):
 @pytest.mark.parametrize("fields", [
     {"prompt_logprobs": 1}, {"return_token_ids": True, "text": "tide " * 500}], ids=["logprobs", "token_ids"])
 def test_usage_in_the_middle_of_a_long_answer(mesh: Federation, fields: dict):
-    answer = mesh.ask(CHAT, request(CHAT, 8, logprobs=True, top_logprobs=3, ignore_eos=True, **fields))
+    answer = mesh.infer(CHAT, request(CHAT, 8, logprobs=True, top_logprobs=3, ignore_eos=True, **fields))
     mesh.assert_counted(answer, answer.json()["usage"]["prompt_tokens"], 8)
 
 
@@ -104,14 +104,14 @@ def test_usage_in_the_middle_of_a_long_answer(mesh: Federation, fields: dict):
     {"metadata": {"usage": {"input_tokens": 0, "output_tokens": 0}}},
 ], ids=["native", "translated"])
 def test_metadata_changes_no_count(mesh: Federation, stream: bool, fields: dict):
-    answer = mesh.ask(RESPONSES, request(RESPONSES, stream=stream, **fields))
+    answer = mesh.infer(RESPONSES, request(RESPONSES, stream=stream, **fields))
     last = parts(answer)[-1]
     mesh.assert_counted(answer, last.get("response", last)["usage"]["input_tokens"], 4)
 
 
 @each_delivery
 def test_max_tokens_of_messages_is_lowered_to_the_context(mesh: Federation, stream: bool):
-    answer = mesh.ask(MESSAGES, request(MESSAGES, 32000, stream=stream, stop_sequences=["e", "a", " "]))
+    answer = mesh.infer(MESSAGES, request(MESSAGES, 32000, stream=stream, stop_sequences=["e", "a", " "]))
     assert values(parts(answer), "stop_reason")
 
 
@@ -122,22 +122,22 @@ def test_a_history_that_vllms_responses_route_refuses(mesh: Federation, vllm: Vl
                {"role": "user", "content": "And another?"}]
     body = request(RESPONSES, 2, input=history, stream=stream)
     assert vllm.post(RESPONSES, body).status_code == 400
-    assert summary(mesh.ask(RESPONSES, body))["text"]
+    assert summary(mesh.infer(RESPONSES, body))["text"]
 
 
 def test_tokenizing_a_text_longer_than_the_context(mesh: Federation, vllm: Vllm):
     body = {"prompt": "tide " * 30_000}
-    assert parts(mesh.ask("/tokenize", body))[0]["tokens"] == vllm.post("/tokenize", body).json()["tokens"]
+    assert parts(mesh.infer("/tokenize", body))[0]["tokens"] == vllm.post("/tokenize", body).json()["tokens"]
 
 
 @pytest.mark.parametrize("words", [3000, 30_000], ids=["refused_by_vllm", "refused_by_the_node"])
 def test_a_long_prompt_is_refused_in_the_words_that_tools_match(mesh: Federation, words: int):
-    answer = mesh.ask(CHAT, request(CHAT, text="tide " * words))
+    answer = mesh.infer(CHAT, request(CHAT, text="tide " * words))
     assert answer.status_code == 400 and "maximum context length" in answer.json()["error"]["message"]
 
 
 def test_a_messages_error_has_anthropics_type(mesh: Federation):
-    answer = mesh.ask(MESSAGES, request(MESSAGES, temperature=-1))
+    answer = mesh.infer(MESSAGES, request(MESSAGES, temperature=-1))
     assert (answer.status_code, answer.json()["error"]["type"]) == (400, "invalid_request_error")
 
 

@@ -62,7 +62,7 @@ def test_an_idle_node_causes_no_generation(start: Callable, vllm: Vllm, relay: R
 def test_a_users_mistake_inside_a_stream_blames_nobody(start: Callable, vllm: Vllm, headers: dict):
     mesh = start(b=model(vllm.url))
     for _ in range(8):
-        answer = mesh.ask(CHAT, request(CHAT, stream=True, logit_bias={"99999999": 1}), headers=headers)
+        answer = mesh.infer(CHAT, request(CHAT, stream=True, logit_bias={"99999999": 1}), headers=headers)
         # Without a continuation the head may have been sent already, as vLLM itself has sent it.
         assert answer.status_code in ((400,) if headers else (200, 400)), answer.text
         assert "out-of-vocab" in answer.text and "mesh_upstream_failed" not in answer.text
@@ -78,7 +78,7 @@ def test_a_users_mistake_that_looks_like_a_crash_blames_nobody(start: Callable, 
     """vLLM breaks the connection of a Responses stream, and reports an `internal_error` in a Messages stream."""
     mesh = start(b=model(vllm.url))
     for _ in range(8):
-        assert "error" in mesh.ask(path, request(path, stream=True, **mistake)).text
+        assert "error" in mesh.infer(path, request(path, stream=True, **mistake)).text
     [candidate] = mesh.get(f"/mesh/route?model={MODEL}").json()["candidates"]
     assert candidate["excluded"] is None
 
@@ -93,7 +93,7 @@ def test_a_site_that_is_down_changes_no_answer(start: Callable, vllm: Vllm, stub
     mesh = start(b=model(vllm.url), c=model(f"http://127.0.0.1:{relay.port}", CHAT_MODEL))
     relay.close()
     wait_for("site c is down", lambda: mesh.states(mesh.node("a"), MODEL)["c"] != "running", NOTICE_SECONDS)
-    answer = mesh.ask(path, body)
+    answer = mesh.infer(path, body)
     assert answer.status_code == status, answer.text
 
 
@@ -111,7 +111,7 @@ def test_a_sleeping_server_gets_no_requests(start: Callable, vllm: Vllm):
     httpx.post(f"{vllm.url}/sleep?level=0", timeout=SECONDS).raise_for_status()
     try:
         wait_for("the sleep is noticed", lambda: mesh.states(mesh.node("a"), MODEL) != {"b": "running"}, NOTICE_SECONDS)
-        assert mesh.ask(CHAT, request(CHAT)).status_code == 503
+        assert mesh.infer(CHAT, request(CHAT)).status_code == 503
     finally:
         httpx.post(f"{vllm.url}/wake_up", timeout=SECONDS).raise_for_status()
     wait_for("it runs again", lambda: mesh.states(mesh.node("a"), MODEL) == {"b": "running"}, NOTICE_SECONDS)
@@ -160,7 +160,7 @@ def test_silent_requests_move_when_their_server_stops_listening(start: Callable,
     vllm.wait_until_idle()
     with ThreadPoolExecutor(1) as pool:
         try:
-            plain = pool.submit(mesh.ask, CHAT, body, at="c")
+            plain = pool.submit(mesh.infer, CHAT, body, at="c")
             wait_for("the request runs", lambda: vllm.metric("num_requests_running") == 1, SECONDS)
             streamed = mesh.stream(CHAT, body, relay.fall_silent, at="c", headers=RESUME, silent_seconds=NOTICE_SECONDS)
             answer = plain.result(NOTICE_SECONDS)
@@ -176,17 +176,17 @@ def test_silent_requests_move_when_their_server_stops_listening(start: Callable,
 def test_tools_go_to_the_site_that_has_a_parser(start: Callable, vllm: Vllm, plain_vllm: Vllm, path: str):
     mesh = start(b=model(vllm.url), c=model(plain_vllm.url))
     for entry in "ccaa":
-        answer = mesh.ask(path, request(path, 1, tools=TOOLS[path]), at=entry)
+        answer = mesh.infer(path, request(path, 1, tools=TOOLS[path]), at=entry)
         assert (answer.status_code, answer.headers.get("x-mesh-site")) == (200, "b"), answer.text
     # The same prompt again could follow its cache to b.
-    without_tools = mesh.ask(path, request(path, 1, "Name a colour."), at="c")
+    without_tools = mesh.infer(path, request(path, 1, "Name a colour."), at="c")
     assert without_tools.headers["x-mesh-site"] == "c", without_tools.headers["x-mesh-route"]
 
 
 @pytest.mark.further
 def test_tools_where_no_site_has_a_parser(start: Callable, plain_vllm: Vllm):
     mesh = start(b=model(plain_vllm.url))
-    answer = mesh.ask(CHAT, request(CHAT, tools=TOOLS[CHAT], structured_outputs=FORCED_CALL))
+    answer = mesh.infer(CHAT, request(CHAT, tools=TOOLS[CHAT], structured_outputs=FORCED_CALL))
     assert answer.status_code == 400 and "tool" in answer.json()["error"]["message"]
     assert "tools" not in mesh.card()["capabilities"]
 
@@ -200,7 +200,7 @@ def test_after_sigterm_requests_move_to_another_site(start: Callable, vllm: Vllm
     direct = vllm.post(CHAT, body).json()
     pool = ThreadPoolExecutor(1)
     try:
-        plain = pool.submit(mesh.ask, CHAT, body, at="c")
+        plain = pool.submit(mesh.infer, CHAT, body, at="c")
         wait_for("the request runs", lambda: plain_vllm.metric("num_requests_running") == 1, SECONDS)
         streamed = mesh.stream(CHAT, {**body, "stream_options": USAGE}, lambda: os.kill(pid, signal.SIGTERM), at="c",
                                headers=RESUME, silent_seconds=NOTICE_SECONDS)
@@ -231,7 +231,7 @@ def test_requests_leave_an_engine_that_hangs_behind_a_passing_health_check(start
     mesh, engine = start(b=pool_of(vllm, spare)), vllm.engine_pid
     # From five measurements on, the node knows when a first token is late.
     for _ in range(6):
-        assert "[DONE]" in mesh.ask(CHAT, request(CHAT, stream=True), at="b").text
+        assert "[DONE]" in mesh.infer(CHAT, request(CHAT, stream=True), at="b").text
     spare.is_ready = True
     wait_for("both servers are up", lambda: mesh.slots("b") == 8, SECONDS)
     os.kill(engine, signal.SIGSTOP)
@@ -243,7 +243,7 @@ def test_requests_leave_an_engine_that_hangs_behind_a_passing_health_check(start
             """The spare answers at once, so it may get all four."""
             with ThreadPoolExecutor(4) as pool:
                 for text in "abcd":
-                    asked.append(pool.submit(mesh.ask, CHAT, request(CHAT, text=text, stream=True), at="b"))
+                    asked.append(pool.submit(mesh.infer, CHAT, request(CHAT, text=text, stream=True), at="b"))
             return mesh.slots("b") == 4
 
         wait_for("vLLM is ejected", ask_until_ejected, SECONDS)
@@ -251,7 +251,7 @@ def test_requests_leave_an_engine_that_hangs_behind_a_passing_health_check(start
         wait_for("the log says so", lambda: "is ejected" in mesh.node_log(mesh.node("b")), SECONDS)
     finally:
         os.kill(engine, signal.SIGCONT)
-    wait_for("vLLM is back", lambda: mesh.ask(CHAT, request(CHAT), at="b") and mesh.slots("b") == 8, SECONDS)
+    wait_for("vLLM is back", lambda: mesh.infer(CHAT, request(CHAT), at="b") and mesh.slots("b") == 8, SECONDS)
 
 
 @pytest.mark.destructive
@@ -279,7 +279,7 @@ def test_an_engine_killed_in_mid_stream(start: Callable, vllm: Vllm, spare: Stan
     spare.is_ready = True
 
     def send_again() -> httpx.Response | None:
-        answer = mesh.ask(CHAT, {**request(CHAT, 1000), "stream": True})
+        answer = mesh.infer(CHAT, {**request(CHAT, 1000), "stream": True})
         return answer if spare.generated else None
     again = wait_for("the spare server gets the request", send_again, SECONDS)
     assert again.status_code == 422 and len(spare.generated) == 1, again.text

@@ -55,7 +55,7 @@ def test_an_idle_node_causes_no_completion(start: Callable, tmp_path: pathlib.Pa
         # A round of polls has at most three requests.
         wait_for("some rounds of polls", lambda: count_polls() >= before + 3 * POLLS, 2 * NOTICE_SECONDS)
         assert len(stub.requests) == 0
-        answer = mesh.ask(CHAT, request(CHAT))
+        answer = mesh.infer(CHAT, request(CHAT))
         assert answer.status_code == 200 and len(stub.requests) == 1
         assert mesh.record(answer)["variant"]["engine"]["value"] == "LiteLLM"
 

@@ -49,7 +49,7 @@ def test_responses_streams_do_not_lower_the_limit_of_an_idle_server(start: Calla
     mesh = start(b=model(vllm.url))
     before = mesh.slots("b")
     for path in [RESPONSES] * 8 + [CHAT] * 16:
-        assert mesh.ask(path, request(path, 1, stream=True)).status_code == 200
+        assert mesh.infer(path, request(path, 1, stream=True)).status_code == 200
         assert mesh.slots("b") >= before
 
 
@@ -62,7 +62,8 @@ def test_completions_from_a_cold_start(start: Callable, vllm: Vllm, record_prope
                                        stream: bool):
     mesh, bodies = start(b=model(vllm.url)), completions(count, tokens, stream=stream)
     assert mesh.slots("b") >= SEQUENCES
-    compare(vllm, f"{count} completions, stream={stream}", bodies, lambda: send_all(mesh.ask, bodies), record_property)
+    compare(vllm, f"{count} completions, stream={stream}", bodies, lambda: send_all(mesh.infer, bodies),
+            record_property)
 
 
 @pytest.mark.further

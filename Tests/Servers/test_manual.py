@@ -108,9 +108,9 @@ def test_other_examples(sites: Mesh, tmp_path: pathlib.Path, page: str, marker: 
 
 @pytest.mark.parametrize("declared", [None, "application/x-www-form-urlencoded", "Application/JSON; charset=utf-8"])
 def test_the_simulated_server_is_as_strict(vllm: Vllm, simulated: str, declared: str | None):
-    def ask(url: str) -> tuple[int, object]:
+    def status_and_error(url: str) -> tuple[int, object]:
         answer = httpx.post(f"{url}/v1/chat/completions", headers={"Content-Type": declared} if declared else {},
                             content=json.dumps(request(CHAT, 1, model=UPSTREAM_MODEL)), timeout=SECONDS)
         return answer.status_code, answer.json().get("error")
 
-    assert ask(simulated) == ask(vllm.url)
+    assert status_and_error(simulated) == status_and_error(vllm.url)

@@ -57,12 +57,12 @@ def mesh(ollama: str, tmp_path_factory: pytest.TempPathFactory) -> Iterator[Fede
 
 
 def test_a_name_without_its_tag(start: Callable, ollama: str):
-    answer = start(b=model(ollama)).ask(CHAT, request(CHAT, 1))
+    answer = start(b=model(ollama)).infer(CHAT, request(CHAT, 1))
     assert (answer.status_code, answer.json()["model"]) == (200, MODEL)
 
 
 def test_engine_context_and_abilities_are_found(mesh: Federation):
-    answer = mesh.ask(CHAT, request(CHAT, 1))
+    answer = mesh.infer(CHAT, request(CHAT, 1))
     assert mesh.record(answer)["variant"]["engine"]["value"] == "Ollama"
     wait_for("the context that it runs with", lambda: mesh.card()["context_tokens"] == CONTEXT_TOKENS, NOTICE_SECONDS)
     assert "chat" in mesh.card()["capabilities"] and "tools" not in mesh.card()["capabilities"]
@@ -70,8 +70,8 @@ def test_engine_context_and_abilities_are_found(mesh: Federation):
 
 @pytest.mark.parametrize("path, stream", [(CHAT, False), (CHAT, True), (MESSAGES, False), (RESPONSES, False)])
 def test_a_prompt_that_would_be_cut_is_refused(mesh: Federation, path: str, stream: bool):
-    assert mesh.ask(path, request(path, 1, stream=stream)).status_code == 200
-    answer = mesh.ask(path, request(path, 1, LONG_TEXT, stream=stream))
+    assert mesh.infer(path, request(path, 1, stream=stream)).status_code == 200
+    answer = mesh.infer(path, request(path, 1, LONG_TEXT, stream=stream))
     assert answer.status_code == 400, answer.text
 
 
@@ -79,21 +79,21 @@ def test_a_history_that_would_be_cut_is_refused(mesh: Federation):
     """Ollama drops whole messages first, and its `usage` is then far below the context."""
     history = [{"role": "user", "content": LONG_TEXT}, {"role": "assistant", "content": "Yes."},
                {"role": "user", "content": "Hello."}]
-    answer = mesh.ask(CHAT, request(CHAT, 1, messages=history))
+    answer = mesh.infer(CHAT, request(CHAT, 1, messages=history))
     assert answer.status_code == 400, answer.text
 
 
 def test_output_limits_hold(mesh: Federation):
     story = "Tell a long story."
-    answer = mesh.ask(CHAT, request(CHAT, 1, story) | {"max_tokens": None, "max_completion_tokens": 3}).json()
+    answer = mesh.infer(CHAT, request(CHAT, 1, story) | {"max_tokens": None, "max_completion_tokens": 3}).json()
     assert (answer["usage"]["completion_tokens"], answer["choices"][0]["finish_reason"]) == (3, "length")
-    message = mesh.ask(MESSAGES, request(MESSAGES, 0, story)).json()
+    message = mesh.infer(MESSAGES, request(MESSAGES, 0, story)).json()
     assert (message["content"], message["usage"]["output_tokens"]) == ([], 0)
 
 
 def test_a_model_that_cannot_think_takes_an_effort(mesh):
-    mesh.ask(MESSAGES, request(MESSAGES, 1, output_config={"effort": "high"})).raise_for_status()
-    mesh.ask(RESPONSES, request(RESPONSES, 1, reasoning={"effort": "high"})).raise_for_status()
+    mesh.infer(MESSAGES, request(MESSAGES, 1, output_config={"effort": "high"})).raise_for_status()
+    mesh.infer(RESPONSES, request(RESPONSES, 1, reasoning={"effort": "high"})).raise_for_status()
 
 
 def test_a_replaced_model_is_read_and_probed_again(start, ollama):
@@ -106,7 +106,7 @@ def test_a_replaced_model_is_read_and_probed_again(start, ollama):
         return mesh.get("/mesh/catalog").json()["models"][0]["sites"][0]
 
     def probed_tokens():
-        mesh.ask(CHAT, request(CHAT, 1)).raise_for_status()
+        mesh.infer(CHAT, request(CHAT, 1)).raise_for_status()
         results = wait_for("the probe", lambda: offer().get("probe"), SECONDS)
         assert results["faults"] == []
         return results["promptTokens"]["question"]

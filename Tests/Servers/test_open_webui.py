@@ -8,10 +8,11 @@ import httpx
 import pytest
 from test_ollama import create_model, serving_ollama
 
+from testkit.clients.chat import bearer
 from testkit.processes import wait_for
 from testkit.real.programs import INSTALLED, SECONDS, UPSTREAM_MODEL, running
 from testkit.rigs.harness import ROOT
-from testkit.rigs.lab import OLLAMA_PORT, PORT, URL, Lab, bearer, question
+from testkit.rigs.lab import OLLAMA_PORT, PORT, URL, Lab, question
 
 pytestmark = pytest.mark.further
 OLLAMA = INSTALLED / "ollama/bin/ollama"

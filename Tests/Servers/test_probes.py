@@ -38,7 +38,7 @@ def assert_parser_is_missed(start, sound_url, faulty_url, option):
     mesh = start(probes=True, b=model(sound_url), c=model(faulty_url))
     [finding] = [finding for finding in findings_once_probed(mesh) if "no parser" in finding]
     assert "at c/" in finding and option in finding
-    assert mesh.ask(CHAT, request(CHAT, 1, tools=TOOLS[CHAT]), at="c").headers["x-mesh-site"] == "b"
+    assert mesh.infer(CHAT, request(CHAT, 1, tools=TOOLS[CHAT]), at="c").headers["x-mesh-site"] == "b"
 
 
 def assert_template_is_noticed(start, sound_url, faulty_url):

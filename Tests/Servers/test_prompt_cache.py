@@ -10,7 +10,7 @@ from testkit.real.programs import Vllm
 
 
 def cached_tokens(mesh: Federation, path: str, text: str, role: str) -> int:
-    usage = mesh.ask(path, request(path, 1, text), headers=mesh.headers(role)).raise_for_status().json()["usage"]
+    usage = mesh.infer(path, request(path, 1, text), headers=mesh.headers(role)).raise_for_status().json()["usage"]
     details = usage.get("prompt_tokens_details") or usage.get("input_tokens_details") or {}
     return usage.get("cache_read_input_tokens") or details.get("cached_tokens") or 0
 

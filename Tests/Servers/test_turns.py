@@ -74,12 +74,12 @@ def node_before(url: str, folder: pathlib.Path, names: str = "ab") -> Iterator[N
 
 def ask_as_two_users(post: Callable[..., httpx.Response], question: str) -> collections.Counter:
     """Each asks one model. Returns how often each status came."""
-    def ask(name: str) -> list[int]:
+    def statuses_for(name: str) -> list[int]:
         body = {"model": name, "messages": [{"role": "user", "content": question}], "max_tokens": 16}
         return [post(CHAT, json=body).status_code for _ in range(REQUESTS_OF_EACH_USER)]
 
     with concurrent.futures.ThreadPoolExecutor() as users:
-        return collections.Counter(status for statuses in users.map(ask, "ab") for status in statuses)
+        return collections.Counter(status for statuses in users.map(statuses_for, "ab") for status in statuses)
 
 
 def ollama_loads(folder: pathlib.Path) -> int:

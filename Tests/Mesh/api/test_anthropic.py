@@ -68,13 +68,13 @@ def test_events_in_their_order(claude: anthropic.Anthropic):
 
 
 def test_async_client(mesh: Mesh, site: str):
-    async def ask() -> tuple:
+    async def whole_and_streamed() -> tuple:
         async with client(mesh, mesh.node(site), anthropic.AsyncAnthropic, auth_token=mesh.tokens["user"]) as claude:
             whole = claude.messages.create(model=SIMULATED, max_tokens=4, messages=MESSAGES)
             async with claude.messages.stream(model=SIMULATED, max_tokens=4, messages=MESSAGES) as stream:
                 return await whole, await stream.get_final_message()
 
-    whole, streamed = asyncio.run(ask())
+    whole, streamed = asyncio.run(whole_and_streamed())
     assert whole.content[0].text == streamed.content[0].text
     assert whole.usage.output_tokens == streamed.usage.output_tokens == 4
 

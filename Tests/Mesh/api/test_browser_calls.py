@@ -73,25 +73,25 @@ def test_other_origins(opened: Mesh, mesh: Mesh, other: str):
 
 def test_every_answer_can_be_read(opened: Mesh, origin: str):
     """Errors, streams and repeated answers too; each page is told of its own origin."""
-    def ask(headers: dict, origin: str = origin, **fields: object) -> httpx.Response:
+    def readable_answer(headers: dict, origin: str = origin, **fields: object) -> httpx.Response:
         answer = opened.post(opened.nodes[0], "/v1/chat/completions", json={**CHAT, **fields},
                              headers={"Origin": origin, **headers})
         assert answer.headers.get_list("access-control-allow-origin") == [origin]
         assert answer.headers["access-control-expose-headers"] == "*"
         return answer
 
-    assert ask({}).status_code == 200
-    assert ask({}, stream=True).text.endswith("data: [DONE]\n\n")
-    assert ask({}, model="none").status_code == 404
-    assert ask({"Authorization": "Bearer wrong"}).status_code == 401
-    first, second = (ask({"Idempotency-Key": "one"}, origin) for origin in (origin, "app://notes"))
+    assert readable_answer({}).status_code == 200
+    assert readable_answer({}, stream=True).text.endswith("data: [DONE]\n\n")
+    assert readable_answer({}, model="none").status_code == 404
+    assert readable_answer({"Authorization": "Bearer wrong"}).status_code == 401
+    first, second = (readable_answer({"Idempotency-Key": "one"}, origin) for origin in (origin, "app://notes"))
     assert first.json() == second.json() and second.headers["idempotent-replayed"] == "true"
 
 
 @pytest.mark.skipif(PROGRAM is None, reason="there is no chromium")
 def test_in_a_browser(opened: Mesh, mesh: Mesh, origin: str, tmp_path):
     """What a page reads of a stream that another site answers; and that it reads nothing where it may not."""
-    def ask(page: Page, node: Mesh) -> str:
+    def fetch_in(page: Page, node: Mesh) -> str:
         options = {"method": "POST", "body": json.dumps({**CHAT, "stream": True}), "headers": {
             "Authorization": f"Bearer {node.tokens['user']}", "Content-Type": "application/json",
             "X-Stainless-OS": "Linux"}}
@@ -103,6 +103,6 @@ def test_in_a_browser(opened: Mesh, mesh: Mesh, origin: str, tmp_path):
         page = Page(browser)
         page.go(origin)
         page.wait(f"location.origin === {json.dumps(origin)} && document.readyState === 'complete'")
-        assert ask(page, opened) == "betadata: [DONE]\n\n"
-        assert "Failed to fetch" in ask(page, mesh)
+        assert fetch_in(page, opened) == "betadata: [DONE]\n\n"
+        assert "Failed to fetch" in fetch_in(page, mesh)
         page.close()

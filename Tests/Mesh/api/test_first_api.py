@@ -61,7 +61,7 @@ class Gateway:
     def post(self, path: str, **body: object) -> httpx.Response:
         return httpx.post(f"{self.url}{path}", headers=self.headers, json=body, timeout=REQUEST_SECONDS)
 
-    def chat(self, cluster: str = "sophia", model: str = LLAMA, framework: str = "vllm", **fields: object) -> httpx.Response:
+    def chat_at(self, cluster: str = "sophia", model: str = LLAMA, framework: str = "vllm", **fields: object) -> httpx.Response:
         return self.post(f"/{cluster}/{framework}/v1/chat/completions",
                          **{"model": model, "messages": HELLO, "max_tokens": 8, **fields})
 
@@ -161,7 +161,7 @@ def test_details_of_models(gateway: Gateway):
 @pytest.mark.parametrize("framework", ["vllm", "api"])
 @pytest.mark.parametrize("cluster", ["sophia", "argonne"])
 def test_a_chat_runs_at_its_cluster_with_first_s_two_members(gateway: Gateway, cluster: str, framework: str):
-    answer = gateway.chat(cluster, "llama", framework)
+    answer = gateway.chat_at(cluster, "llama", framework)
     assert answer.status_code == 200, answer.text
     assert answer.headers["x-mesh-site"] == "argonne"
     told = answer.json()
@@ -172,7 +172,7 @@ def test_a_chat_runs_at_its_cluster_with_first_s_two_members(gateway: Gateway, c
 
 def test_the_cluster_in_the_url_decides_and_nothing_else(gateway: Gateway):
     for cluster, site in [("sophia", "argonne"), ("metis", "metis")] * 3:
-        assert gateway.chat(cluster, "both").headers["x-mesh-site"] == site
+        assert gateway.chat_at(cluster, "both").headers["x-mesh-site"] == site
 
 
 def test_messages_with_their_own_events(gateway: Gateway):
@@ -205,13 +205,13 @@ def test_openai_s_client_as_first_s_users_have_it(gateway: Gateway):
 
 def test_models_of_like_names_are_kept_apart(gateway: Gateway):
     for model in ("a/b-1.5", "a/b-15", "ab/-15"):
-        assert gateway.chat(model=model).json()["model"] == model
+        assert gateway.chat_at(model=model).json()["model"] == model
 
 
 def test_the_body_passes_as_it_is(gateway: Gateway, stub: Stub):
     marker = str(uuid.uuid4())
     fields = {"top_k": 5, "chat_template_kwargs": {"thinking": False, "api_port": marker}}
-    assert gateway.chat(model="stub-chat", **fields).status_code == 200
+    assert gateway.chat_at(model="stub-chat", **fields).status_code == 200
     sent = stub.request_with(marker)
     assert sent["path"] == "/v1/chat/completions" and b'"top_k":5' in sent["body"].replace(b" ", b"")
 
@@ -225,12 +225,12 @@ def streamed(answer: httpx.Response) -> Streamed:
 
 
 def test_a_stream_that_pauses_keeps_all_its_tokens(gateway: Gateway):
-    answer = streamed(gateway.chat(model="stub-chat", stream=True, stub_events=4, stub_pause_seconds=0.2))
+    answer = streamed(gateway.chat_at(model="stub-chat", stream=True, stub_events=4, stub_pause_seconds=0.2))
     assert answer.contents == [f"é{index} " for index in range(4)] and answer.is_done
 
 
 def test_a_stream_that_breaks_never_looks_whole(gateway: Gateway):
-    answer = streamed(gateway.chat(model="stub-chat", stream=True, stub_events=6, stub_cut_after=3))
+    answer = streamed(gateway.chat_at(model="stub-chat", stream=True, stub_events=6, stub_cut_after=3))
     assert not answer.is_done and len(answer.contents) == 3
     assert answer.error["tokensDelivered"] == 3
 
@@ -240,7 +240,7 @@ def test_a_stream_that_breaks_never_looks_whole(gateway: Gateway):
 
 @pytest.mark.parametrize("stream", [False, True])
 def test_the_server_s_own_400_stays_one_with_its_words(gateway: Gateway, stream: bool):
-    message = error(gateway.chat(model="stub-chat", stream=stream, stub_prompt_tokens=9000), 400, "internal_endpoint_error")
+    message = error(gateway.chat_at(model="stub-chat", stream=stream, stub_prompt_tokens=9000), 400, "internal_endpoint_error")
     assert message.startswith("This model's maximum context length is 4096 tokens. However, your request has 9000")
 
 
@@ -260,7 +260,7 @@ def test_errors_are_first_s(gateway: Gateway, path: str, model: str, status: int
 
 
 def test_a_model_that_does_not_run_says_so_at_once(gateway: Gateway):
-    answer = gateway.chat(model=STOPPED)
+    answer = gateway.chat_at(model=STOPPED)
     assert "stopped" in error(answer, 503, "internal_endpoint_error") and int(answer.headers["retry-after"]) > 0
     assert answer.json()["error"]["info"]["reason"] == "model_not_running"
 
@@ -279,7 +279,7 @@ def test_bodies_that_first_refuses(gateway: Gateway):
 @pytest.mark.parametrize("entry", ["metis", "minerva"])
 def test_a_cluster_s_rules_hold_for_requests_too(running: Mesh, entry: str):
     gateway = Gateway(running, entry)
-    message = error(gateway.chat("minerva", "closed", "api"), 401, "unauthorized")
+    message = error(gateway.chat_at("minerva", "closed", "api"), 401, "unauthorized")
     assert "site minerva" in message
     error(gateway.get("/minerva/jobs"), 401, "unauthorized")
     error(gateway.get("/minerva/models"), 401, "unauthorized")
@@ -329,7 +329,7 @@ def test_a_node_behind_a_node(gateway: Gateway, tmp_path: pathlib.Path):
 
 
 def test_one_client_s_time_out_leaves_others_alone(gateway: Gateway):
-    def ask(seconds: float) -> int:
+    def status_within(seconds: float) -> int:
         body = {"model": "stub-chat", "messages": HELLO, "stub_pause_seconds": 0.5}
         try:
             return httpx.post(f"{gateway.url}/sophia/vllm/v1/chat/completions", headers=gateway.headers, json=body,
@@ -338,5 +338,5 @@ def test_one_client_s_time_out_leaves_others_alone(gateway: Gateway):
             return 0
 
     with concurrent.futures.ThreadPoolExecutor(8) as pool:
-        answers = list(pool.map(ask, [0.1, REQUEST_SECONDS] * 4))
+        answers = list(pool.map(status_within, [0.1, REQUEST_SECONDS] * 4))
     assert answers == [0, 200] * 4

@@ -36,14 +36,14 @@ def runs(stub: Stub, sent: dict) -> int:
     return sum(marker(sent).encode() in request["body"] for request in stub.requests)
 
 
-def ask(mesh: Mesh, node: Node, sent: dict, **headers: str) -> httpx.Response:
+def chat_with_key(mesh: Mesh, node: Node, sent: dict, **headers: str) -> httpx.Response:
     return mesh.post(node, "/v1/chat/completions", headers={"Idempotency-Key": marker(sent), **headers}, json=sent)
 
 
 @pytest.mark.parametrize("stream", [False, True])
 def test_a_retry_gets_the_same_answer(mesh: Mesh, entry: Node, stub: Stub, stream: bool):
     sent = body(stream=stream)
-    first, again = ask(mesh, entry, sent), ask(mesh, entry, sent, **{"X-Request-Id": "mine"})
+    first, again = chat_with_key(mesh, entry, sent), chat_with_key(mesh, entry, sent, **{"X-Request-Id": "mine"})
     assert first.status_code == again.status_code == 200 and runs(stub, sent) == 1
     assert first.content == again.content and (b"[DONE]" in again.content) == stream
     assert "idempotent-replayed" not in first.headers and again.headers["idempotent-replayed"] == "true"
@@ -58,7 +58,7 @@ def test_a_retry_gets_the_same_answer(mesh: Mesh, entry: Node, stub: Stub, strea
 def test_those_who_ask_meanwhile_join(mesh: Mesh, entry: Node, stub: Stub):
     sent = body(stream=True, stub_events=20, stub_pause_seconds=0.02)
     with concurrent.futures.ThreadPoolExecutor(12) as pool:
-        answers = list(pool.map(lambda _: ask(mesh, entry, sent), range(12)))
+        answers = list(pool.map(lambda _: chat_with_key(mesh, entry, sent), range(12)))
     assert {answer.content for answer in answers} == {answers[0].content} and b"[DONE]" in answers[0].content
     assert collections.Counter("idempotent-replayed" in answer.headers for answer in answers) == {True: 11, False: 1}
     assert runs(stub, sent) == 1
@@ -69,7 +69,7 @@ def test_it_goes_on_for_a_client_that_comes_back(mesh: Mesh, entry: Node, stub: 
     headers = {**mesh.headers("user"), "Idempotency-Key": marker(sent)}
     with httpx.stream("POST", f"{entry.api}/v1/chat/completions", headers=headers, json=sent, timeout=30) as first:
         assert next(first.iter_lines()).startswith("data: ")
-    again = ask(mesh, entry, sent)
+    again = chat_with_key(mesh, entry, sent)
     events = [line for line in again.text.splitlines() if line.startswith("data: ")]
     assert len(events) == 21 and events[-1] == "data: [DONE]"
     assert again.headers["x-request-id"] == first.headers["x-request-id"] and runs(stub, sent) == 1
@@ -86,8 +86,8 @@ def test_the_sdks_own_retries(mesh: Mesh, entry: Node, stub: Stub):
 
 def test_another_body_is_refused_in_the_routes_words(mesh: Mesh, entry: Node, stub: Stub):
     sent = body()
-    assert ask(mesh, entry, sent).status_code == 200
-    other = ask(mesh, entry, {**sent, "temperature": 0.5})
+    assert chat_with_key(mesh, entry, sent).status_code == 200
+    other = chat_with_key(mesh, entry, {**sent, "temperature": 0.5})
     assert other.status_code == 422 and other.json()["error"]["code"] == "idempotency_key_reused"
     assert other.json()["error"]["param"] == "Idempotency-Key" and runs(stub, sent) == 1
     # Another route is another request, in whose words a repeated one is refused.
@@ -113,9 +113,9 @@ def test_nobody_is_given_anothers_answer(mesh: Mesh, entry: Node, stub: Stub):
     {"stream": True, "stub_error_after": 2}])
 def test_what_failed_is_run_anew(mesh: Mesh, entry: Node, stub: Stub, fields: dict):
     sent = body(**fields)
-    first = ask(mesh, entry, sent)
+    first = chat_with_key(mesh, entry, sent)
     before = runs(stub, sent)
-    again = ask(mesh, entry, sent)
+    again = chat_with_key(mesh, entry, sent)
     assert runs(stub, sent) > before >= 1 and again.status_code == first.status_code
     assert "idempotent-replayed" not in again.headers
 
@@ -141,7 +141,7 @@ def test_a_chunked_body_and_a_first_gateways_route(mesh: Mesh, entry: Node, stub
 def test_what_is_replayed_is_counted(mesh: Mesh, entry: Node):
     before = gauge_of(mesh, entry, "meshnode_replayed_total")
     sent = body()
-    ask(mesh, entry, sent), ask(mesh, entry, sent)
+    chat_with_key(mesh, entry, sent), chat_with_key(mesh, entry, sent)
     assert gauge_of(mesh, entry, "meshnode_replayed_total") == before + 1
 
 

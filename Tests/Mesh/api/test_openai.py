@@ -138,7 +138,7 @@ def test_events_cut_anywhere_arrive_whole(client: openai.OpenAI):
 
 
 def test_many_at_once(mesh: Mesh):
-    def ask(number: int) -> bool:
+    def is_answered(number: int) -> bool:
         client = mesh.client(mesh.nodes[number % 3])
         model = MODELS[number % len(MODELS)]
         if number % 2:
@@ -146,4 +146,4 @@ def test_many_at_once(mesh: Mesh):
         return len(list(client.chat.completions.create(model=model, messages=MESSAGES, max_tokens=4, stream=True))) > 1
 
     with concurrent.futures.ThreadPoolExecutor(24) as pool:
-        assert all(pool.map(ask, range(96)))
+        assert all(pool.map(is_answered, range(96)))

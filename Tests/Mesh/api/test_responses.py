@@ -173,9 +173,9 @@ def test_a_kept_response_is_there_at_every_node(keeping: Mesh, stream: bool):
 def test_what_is_kept_is_its_users_alone(keeping: Mesh, site: str):
     kept = keeping.client(keeping.node("alpha")).responses.create(model=MODEL, input="A secret.", store=True)
     other = keeping.client(keeping.node(site), keeping.tokens["operator"])
-    for ask in (other.responses.retrieve, other.responses.delete, other.responses.input_items.list):
+    for store_secret in (other.responses.retrieve, other.responses.delete, other.responses.input_items.list):
         with pytest.raises(openai.NotFoundError):
-            ask(kept.id)
+            store_secret(kept.id)
     with pytest.raises(openai.BadRequestError, match="not found"):
         other.responses.create(model=MODEL, input="Tell.", previous_response_id=kept.id)
     assert keeping.client(keeping.node(site)).responses.retrieve(kept.id).id == kept.id
@@ -183,13 +183,13 @@ def test_what_is_kept_is_its_users_alone(keeping: Mesh, site: str):
 
 def test_a_request_that_is_run_once_keeps_one_response(keeping: Mesh):
     """Its user finds it at every node, and nobody else does."""
-    def ask() -> str:
+    def store_secret() -> str:
         client = keeping.client(keeping.node("alpha"))
         return client.responses.create(
             model=MODEL, input="A secret.", store=True, extra_headers={"Idempotency-Key": "a secret"}).id
 
-    kept = ask()
-    assert ask() == kept
+    kept = store_secret()
+    assert store_secret() == kept
     assert keeping.client(keeping.node("gamma")).responses.retrieve(kept).id == kept
     with pytest.raises(openai.NotFoundError):
         keeping.client(keeping.node("gamma"), keeping.tokens["operator"]).responses.retrieve(kept)
@@ -251,10 +251,10 @@ def test_data_keeps_its_classes(keeping: Mesh):
 def test_data_that_stays_is_not_read_elsewhere(keeping: Mesh):
     own, other = (keeping.client(keeping.node(site)) for site in ("beta", "alpha"))
     kept = own.responses.create(model=MODEL, input="It is 42.", store=True, extra_headers={"Mesh-Data-Class": "secret"})
-    for ask in (other.responses.retrieve, other.responses.input_items.list,
+    for store_secret in (other.responses.retrieve, other.responses.input_items.list,
                 lambda name: other.responses.create(model=MODEL, input="Who?", previous_response_id=name)):
         with pytest.raises(openai.PermissionDeniedError) as refused:
-            ask(kept.id)
+            store_secret(kept.id)
         assert refused.value.code == "data_policy_refused"
     assert own.responses.retrieve(kept.id).id == kept.id
     other.responses.delete(kept.id)
@@ -268,10 +268,10 @@ def test_a_keeper_that_is_away_is_named(start_mesh, server: ChatServer, native: 
     client = mesh.client(mesh.node("gamma"))
     assert client.responses.retrieve(kept.id).id == kept.id
     mesh.kill(mesh.node("alpha"))
-    for ask in (client.responses.retrieve, client.responses.delete,
+    for store_secret in (client.responses.retrieve, client.responses.delete,
                 lambda name: client.responses.create(model=MODEL, input="Hello.", previous_response_id=name)):
         with pytest.raises(openai.InternalServerError, match="site alpha") as away:
-            ask(kept.id)
+            store_secret(kept.id)
         assert away.value.status_code == 503
         assert int(away.value.response.headers["retry-after"]) > 0
 

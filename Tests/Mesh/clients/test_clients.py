@@ -37,7 +37,7 @@ def test_a_typed_answer(real_mesh: Mesh, site: str):
 
 
 def test_many_at_once(real_mesh: Mesh):
-    async def ask() -> list[str]:
+    async def stream_all() -> list[str]:
         node = real_mesh.node("alpha")
         async with openai.AsyncOpenAI(
                 base_url=f"{node.api}/v1", api_key=real_mesh.tokens["user"], timeout=real_mesh.answer_seconds, max_retries=0) as client:
@@ -47,7 +47,7 @@ def test_many_at_once(real_mesh: Mesh):
                 return "".join([chunk.choices[0].delta.content or "" async for chunk in stream if chunk.choices])
             return await asyncio.gather(*(one() for _ in range(12)))
 
-    answers = asyncio.run(ask())
+    answers = asyncio.run(stream_all())
     assert len(answers) == 12 and all("Paris" in answer for answer in answers), answers
 
 

@@ -83,7 +83,7 @@ def test_a_thousand_requests_while_each_node_is_killed(tmp_path: pathlib.Path, u
     def is_whole() -> bool:
         return all(list(mesh.states(node, "quick").values()) == ["running"] * 3 for node in mesh.nodes)
 
-    def chat() -> httpx.Response:
+    def chat_and_count_tries() -> httpx.Response:
         """The status lists few requests, so each client looks as soon as another node answers it."""
         answer = local.chat()
         if (entry := answer.headers.get("x-mesh-entry")) != entries.get(threading.get_ident()):
@@ -97,9 +97,9 @@ def test_a_thousand_requests_while_each_node_is_killed(tmp_path: pathlib.Path, u
         with connected(user, "--node", mesh.nodes[0].api) as local, concurrent.futures.ThreadPoolExecutor(4) as pool:
             for victim in [mesh.node(local.entry()), *mesh.nodes]:
                 doomed = pid(victim)
-                answers = [pool.submit(chat) for _ in range(100)]
+                answers = [pool.submit(chat_and_count_tries) for _ in range(100)]
                 killed = pool.submit(os.kill, doomed, signal.SIGKILL)
-                answers += [pool.submit(chat) for _ in range(150)]
+                answers += [pool.submit(chat_and_count_tries) for _ in range(150)]
                 killed.result()
                 assert [answer.result().text for answer in answers if answer.result().is_error] == []
                 wait_for("it is back", is_whole, SECONDS)

@@ -237,7 +237,7 @@ def test_an_impostor_gets_no_secret(federation, site, tmp_path):
     from testkit.certificates import Authority
     identity = Authority(federation.federation, tmp_path / "impostor").issue("alpha", "a1")
     token = Token.read(invite(federation, site))
-    bundle = ask(token.address, "GET", "/meshnode/v1/join/bundle")[1]
+    bundle = call_mesh_port(token.address, "GET", "/meshnode/v1/join/bundle")[1]
     heard: list[bytes] = []
     listener = socket.create_server(("127.0.0.1", 0))
     context = ssl.SSLContext(ssl.PROTOCOL_TLS_SERVER)
@@ -438,8 +438,8 @@ def test_a_file_that_cannot_be_written(federation, site, tmp_path, obstacle):
 # The port for strangers
 
 
-def ask(address: str, method: str, path: str, body: bytes = b"", alpn: str = "meshnode-join/1",
-        identity=None, source: str = "127.0.0.9") -> tuple[int, bytes]:
+def call_mesh_port(address: str, method: str, path: str, body: bytes = b"", alpn: str = "meshnode-join/1",
+                   identity=None, source: str = "127.0.0.9") -> tuple[int, bytes]:
     """One request on the mesh port, as somebody without a certificate makes it, from an address of this machine."""
     import ssl
     context = ssl.SSLContext(ssl.PROTOCOL_TLS_CLIENT)
@@ -466,15 +466,15 @@ def test_strangers_reach_nothing_but_enrolment(federation):
                          ("POST", "/meshnode/v1/statements"), ("POST", "/meshnode/v1/renew"), ("GET", "/healthz"),
                          ("POST", "/meshnode/v1/park"), ("POST", "/meshnode/v1/carry"),
                          ("POST", "/meshnode/v1/join/bundle"), ("GET", "/meshnode/v1/join")]:
-        status, _ = ask(address, method, path, b"{}" if method == "POST" else b"")
+        status, _ = call_mesh_port(address, method, path, b"{}" if method == "POST" else b"")
         assert status == 404, (method, path)
 
 
 def test_nodes_do_not_enrol(federation):
     folder = pathlib.Path(federation.node("beta").state)
     for path in ("/meshnode/v1/join", "/meshnode/v1/join/bundle"):
-        status, _ = ask(federation.node("alpha").mesh.removeprefix("https://"), "POST", path, b"{}", alpn="meshnode/1",
-                        identity=(folder / "node.pem", folder / "node.key"))
+        status, _ = call_mesh_port(federation.node("alpha").mesh.removeprefix("https://"), "POST", path, b"{}", alpn="meshnode/1",
+                                   identity=(folder / "node.pem", folder / "node.key"))
         assert status == 404
 
 
@@ -486,18 +486,18 @@ def test_nodes_do_not_enrol(federation):
     (b'{"secret":"' + b"A" * 70_000 + b'"}', 413),
 ])
 def test_nonsense_from_strangers(federation, body, status):
-    found, answer = ask(federation.node("alpha").mesh.removeprefix("https://"), "POST", "/meshnode/v1/join", body)
+    found, answer = call_mesh_port(federation.node("alpha").mesh.removeprefix("https://"), "POST", "/meshnode/v1/join", body)
     assert found == status and "error" in json.loads(answer)
 
 
 def test_strangers_are_held_back(fresh_mesh, tmp_path):
     address = fresh_mesh.node("alpha").mesh.removeprefix("https://")
     began = time.monotonic()
-    found = [ask(address, "GET", "/meshnode/v1/join/bundle", source="127.0.0.1")[0] for _ in range(200)]
+    found = [call_mesh_port(address, "GET", "/meshnode/v1/join/bundle", source="127.0.0.1")[0] for _ in range(200)]
     # Two a second are let through all the while.
     assert found[:100] == [200] * 100 and 429 in found and found.count(200) <= 101 + 2 * (time.monotonic() - began)
     # Another address is not held back, and whoever joins from the same one waits its turn.
-    assert ask(address, "GET", "/meshnode/v1/join/bundle")[0] == 200
+    assert call_mesh_port(address, "GET", "/meshnode/v1/join/bundle")[0] == 200
     result = join(invite(fresh_mesh, "late"), tmp_path)
     assert result.returncode == 0, result.stderr
     # Nodes are not strangers.

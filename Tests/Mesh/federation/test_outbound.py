@@ -89,19 +89,19 @@ def test_carriers_tell_what_they_carry(carried):
 
 def test_no_request_waits_for_a_handshake(carried):
     """All nodes ask for all models, many times over: connections are kept ready, so none is made for a request."""
-    def ask(round_: int, tokens: int = 2) -> int:
+    def status_in_round(round_: int, tokens: int = 2) -> int:
         node = carried.nodes[round_ % len(carried.nodes)]
         model = ("chat-small", MODEL)[round_ // len(carried.nodes) % 2]
         return carried.chat(node, model, max_tokens=tokens).status_code
 
     def links_are_ready() -> bool:
         before = on_request(carried)
-        assert {ask(round_) for round_ in range(32)} == {200}
+        assert {status_in_round(round_) for round_ in range(32)} == {200}
         return on_request(carried) == before
 
     wait_for("a round without a handshake", links_are_ready, READY_SECONDS)
     before = on_request(carried)
-    assert {ask(round_) for round_ in range(200)} == {200}
+    assert {status_in_round(round_) for round_ in range(200)} == {200}
     assert on_request(carried) == before
     # Nor when certificates are renewed meanwhile: links are made anew beside the requests. A link is looked at once a second, and
     # a server ends one with its old certificate after a request: no node asks for the same within that second.
@@ -114,7 +114,7 @@ def test_no_request_waits_for_a_handshake(carried):
         def ask_meanwhile() -> set[int]:
             found, round_ = set(), 0
             while round_ < 48 or not renewals_are_done.is_set():
-                found.add(ask(round_, slow))
+                found.add(status_in_round(round_, slow))
                 round_ += 1
             return found
 
@@ -127,8 +127,8 @@ def test_no_request_waits_for_a_handshake(carried):
             finally:
                 renewals_are_done.set()
             assert asking.result() == {200}
-        assert {ask(round_, slow) for round_ in range(24)} == {200}
-        assert {ask(round_) for round_ in range(100)} == {200}
+        assert {status_in_round(round_, slow) for round_ in range(24)} == {200}
+        assert {status_in_round(round_) for round_ in range(100)} == {200}
         return on_request(carried) == before
 
     # A node that stood still just then is late with a link: not each time.
@@ -140,7 +140,7 @@ def test_the_loss_of_a_carrier_stops_no_request_that_has_not_begun(fragile):
     begun, stop = threading.Event(), threading.Event()
     answers: list[tuple[int, list[str]]] = []
 
-    def ask() -> None:
+    def keep_streaming() -> None:
         while not stop.is_set():
             with httpx.stream("POST", f"{argonne.api}/v1/chat/completions", headers=fragile.headers("user"), timeout=60,
                               json={"model": MODEL, "stream": True, "max_tokens": 20,
@@ -152,7 +152,7 @@ def test_the_loss_of_a_carrier_stops_no_request_that_has_not_begun(fragile):
                         begun.set()
                 answers.append((answer.status_code, said))
 
-    askers = [threading.Thread(target=ask) for _ in range(8)]
+    askers = [threading.Thread(target=keep_streaming) for _ in range(8)]
     for asker in askers:
         asker.start()
     assert begun.wait(READY_SECONDS)

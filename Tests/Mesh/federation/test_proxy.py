@@ -9,6 +9,7 @@ import httpx
 import pytest
 
 from testkit.certificates import Authority
+from testkit.clients.chat import chat
 from testkit.processes import free_port, wait_for
 from testkit.rigs.nodes import TOKENS, serving, tell, write_configuration
 from testkit.stand_ins.connect_proxy import ConnectProxy
@@ -35,11 +36,6 @@ class Site:
 
     def get(self, path: str) -> httpx.Response:
         return httpx.get(f"{self.api}{path}", headers={"Authorization": f"Bearer {TOKENS['viewer']}"}, timeout=30)
-
-    def chat(self, model: str, **fields: object) -> httpx.Response:
-        body = {"model": model, "messages": [{"role": "user", "content": "Hello."}], **fields}
-        return httpx.post(f"{self.api}/v1/chat/completions", json=body, timeout=60,
-                          headers={"Authorization": f"Bearer {TOKENS['user']}"})
 
     def metric(self, name: str, label: str) -> float:
         text = self.get("/metrics").text
@@ -112,7 +108,7 @@ def test_links_outlive_proxies_that_cut_silent_ones(sites, stub):
             before = handshakes("request")
             for near, _, _ in ways:
                 for _ in range(5):
-                    assert near.chat("stub-chat").status_code == 200
+                    assert chat(near.api, TOKENS["user"], "stub-chat").status_code == 200
             return handshakes("request") == before
 
         # A link is not to be had in the moment in which it is looked after.
@@ -120,9 +116,10 @@ def test_links_outlive_proxies_that_cut_silent_ones(sites, stub):
         pause = 1.5 * IDLE_SECONDS
         with concurrent.futures.ThreadPoolExecutor(4) as pool:
             # An answer that takes its time says nothing for longer than the proxy waits.
-            slow = [pool.submit(near.chat, "stub-chat", stub_pause_seconds=pause) for near, _, _ in ways]
+            slow = [pool.submit(chat, near.api, TOKENS["user"], "stub-chat", stub_pause_seconds=pause) for near, _, _ in ways]
             # So does a stream between two of its events.
-            streams = [pool.submit(near.chat, "stub-chat", stream=True, stub_events=2, stub_pause_seconds=pause)
+            streams = [pool.submit(chat, near.api, TOKENS["user"], "stub-chat", stream=True, stub_events=2,
+                                   stub_pause_seconds=pause)
                        for near, _, _ in ways]
         for answer in (one.result() for one in slow):
             assert answer.status_code == 200, answer.text
@@ -167,7 +164,7 @@ def test_credentials_open_a_proxy(sites, stub, tmp_path):
         near = sites("near", [f"127.0.0.1:{far.mesh_port}"],
                      proxy={"url": proxy.url, "noProxy": [], **secret_files(tmp_path, "jane", "s3cr3t-of-jane")})
         wait_for("the model is known", lambda: near.state("stub-chat") == "running", READY_SECONDS)
-        assert near.chat("stub-chat").status_code == 200
+        assert chat(near.api, TOKENS["user"], "stub-chat").status_code == 200
         assert "s3cr3t-of-jane" not in near.log.read_text()
 
 
@@ -175,12 +172,12 @@ def test_backends_go_through_it_and_this_machine_does_not_unless_asked(sites, st
     with ConnectProxy() as proxy:
         through = sites("through", models=stub_model(stub.port), proxy={"url": proxy.url, "noProxy": []})
         wait_for("the server is seen", lambda: through.state("stub-chat") == "running", READY_SECONDS)
-        assert through.chat("stub-chat").status_code == 200
+        assert chat(through.api, TOKENS["user"], "stub-chat").status_code == 200
         assert proxy.asked_for(stub.port) >= 1
     with ConnectProxy() as proxy:
         beside = sites("beside", models=stub_model(stub.port), proxy={"url": proxy.url})
         wait_for("the server is seen", lambda: beside.state("stub-chat") == "running", READY_SECONDS)
-        assert beside.chat("stub-chat").status_code == 200
+        assert chat(beside.api, TOKENS["user"], "stub-chat").status_code == 200
         assert proxy.targets == []
 
 

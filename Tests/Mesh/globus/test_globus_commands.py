@@ -41,7 +41,7 @@ def with_login(path: pathlib.Path, globus: Emulation, **more: object) -> pathlib
     return path
 
 
-def ask(path: pathlib.Path, route: str, body: dict | None = None, headers: dict | None = None) -> httpx.Response:
+def call_api(path: pathlib.Path, route: str, body: dict | None = None, headers: dict | None = None) -> httpx.Response:
     return httpx.request("POST" if body else "GET", f"http://{json.loads(path.read_text())['listen']['api']}{route}", json=body,
                          headers=headers or {"Authorization": f"Bearer {TOKENS['user']}"}, timeout=CHECK_SECONDS)
 
@@ -92,7 +92,7 @@ def test_an_earlier_releases_function_stays_in_use_until_it_is_renewed(tmp_path:
     kept = tmp_path / "other-o1-state/globus-functions.json"
     kept.write_text(json.dumps({"02729af103a64f68b4f8e25c2e09ea34b4f383c70f5e1b32c028301f1e671d57": earlier}))
     with serving(path) as (_, log):
-        wait_for("an answer", lambda: ask(path, "/v1/chat/completions", CHAT).is_success, START_SECONDS)
+        wait_for("an answer", lambda: call_api(path, "/v1/chat/completions", CHAT).is_success, START_SECONDS)
         assert list(json.loads(kept.read_text()).values()) == [earlier]
         assert "run meshnode globus register" in log.read_text()
     assert register(path)["meshnode_inference"]["new"]
@@ -124,7 +124,7 @@ def test_check_beside_the_node(tmp_path: pathlib.Path, globus: Emulation, stub: 
         old = register(path)["meshnode_inference"]["id"]
         register(path, "--force")
         httpx.delete(f"{globus.url}/v2/functions/{old}", headers=client_token(globus, COMPUTE)).raise_for_status()
-        wait_for("the node uses the new id", lambda: ask(path, "/v1/chat/completions", CHAT).is_success, START_SECONDS)
+        wait_for("the node uses the new id", lambda: call_api(path, "/v1/chat/completions", CHAT).is_success, START_SECONDS)
 
 
 def test_register_waits_for_the_rate_limit(tmp_path: pathlib.Path, globus: Emulation, stub: Stub):
@@ -217,15 +217,15 @@ def test_policies_at_login_and_for_service_accounts(tmp_path: pathlib.Path):
         path = with_login(configure(tmp_path, globus, 9), globus, policies=[OTHER], nativeClientId=OTHER)
         change(path, lambda fields: fields.update(access={"site": {"users": [f"{CLIENT}@clients.auth.globus.org"]}}))
         with serving(path):
-            known = wait_for("the node", lambda: ask(path, "/.well-known/meshnode"), START_SECONDS)
+            known = wait_for("the node", lambda: call_api(path, "/.well-known/meshnode"), START_SECONDS)
             assert known.json()["authentication"]["session_required_policies"] == [OTHER]
             login = run("login", "--no-browser", "--node", known.url.copy_with(path=""), environment={"XDG_CONFIG_HOME": str(tmp_path)})
             assert f"session_required_policies={OTHER}" in login.stdout
-            refused = ask(path, "/v1/models", headers={"Authorization": "Bearer token-of-ann"})
+            refused = call_api(path, "/v1/models", headers={"Authorization": "Bearer token-of-ann"})
             wanted = globus_sdk.gare.to_gare(refused.json()).authorization_parameters
             assert (refused.status_code, wanted.session_required_policies, wanted.required_scopes) == (403, [OTHER], [scope])
-            assert ask(path, "/v1/models", headers=client_token(globus, scope)).status_code == 200
-            assert ask(path, "/v1/models", headers=client_token(globus, scope, OTHER)).status_code == 403
+            assert call_api(path, "/v1/models", headers=client_token(globus, scope)).status_code == 200
+            assert call_api(path, "/v1/models", headers=client_token(globus, scope, OTHER)).status_code == 403
 
 
 def test_a_topology_has_no_real_endpoint(tmp_path: pathlib.Path):

@@ -13,6 +13,7 @@ import httpx
 import pytest
 
 from testkit.certificates import Authority
+from testkit.clients.chat import chat
 from testkit.inference.stub import CHAT_MODEL, Stub
 from testkit.processes import wait_for
 from testkit.rigs.nodes import TOKENS, serving, write_configuration
@@ -32,11 +33,6 @@ class Site:
     def __init__(self, api: str, globus: Emulation):
         self.api = api
         self.globus = globus
-
-    def chat(self, model: str = "stubbed", **fields: object) -> httpx.Response:
-        body = {"model": model, "messages": [{"role": "user", "content": "Hello."}], **fields}
-        return httpx.post(f"{self.api}/v1/chat/completions", json=body, headers={"Authorization": f"Bearer {TOKEN}"},
-                          timeout=REQUEST_SECONDS)
 
     def state(self, model: str) -> str:
         models = httpx.get(f"{self.api}/v1/models", headers={"Authorization": f"Bearer {TOKEN}"}).json()["data"]
@@ -97,7 +93,7 @@ def site(tmp_path_factory: pytest.TempPathFactory, stub: Stub):
         api = "http://" + json.loads(configuration.read_text())["listen"]["api"]
         with serving(configuration):
             running = Site(api, globus)
-            wait_for("the function is registered", lambda: running.chat().status_code == 200, START_SECONDS)
+            wait_for("the function is registered", lambda: chat(running.api, TOKEN, "stubbed").status_code == 200, START_SECONDS)
             yield running
 
 
@@ -123,7 +119,7 @@ def test_an_outage_of_globus_is_one_finding_that_names_it(tmp_path: pathlib.Path
             wait_for("a finding", lambda: "Globus Compute is not available" in findings()[0]["what"], REQUEST_SECONDS)
             (finding,) = [each for each in findings() if each["name"] != "certificate"]
             assert len(finding["models"]) == 3 and "the server is not at fault" in finding["advice"]
-            assert "Globus Compute is not available" in site.chat("one").json()["error"]["message"]
+            assert "Globus Compute is not available" in chat(site.api, TOKEN, "one").json()["error"]["message"]
             globus.heal()
             wait_for("the finding goes", lambda: all(each["name"] != "backend" for each in findings()), REQUEST_SECONDS)
 
@@ -176,7 +172,7 @@ def leaves_nothing(site: Site):
 ], ids=lambda fault: " ".join(str(part) for part in [*fault["match"].values(), *list(fault)[1:2], fault.get("status", "")]))
 def test_passing_trouble_of_the_service_is_not_the_users(site: Site, fault: dict):
     site.globus.fault(**fault)
-    answer = site.chat()
+    answer = chat(site.api, TOKEN, "stubbed")
     assert answer.status_code == 200, answer.text
     assert answer.json()["choices"][0]["message"]["content"] == "from the stub"
 
@@ -186,7 +182,7 @@ def test_passing_trouble_of_the_service_is_not_the_users(site: Site, fault: dict
 def test_what_the_service_refuses_is_told_at_once(site: Site, status: int, code: str, expected: int):
     body = json.dumps({"code": code, "message": "Unable to start user endpoint process"})
     site.globus.fault(match={"route": "submit"}, status=status, times=1, body=body)
-    answer = site.chat("refused")
+    answer = chat(site.api, TOKEN, "refused")
     assert answer.status_code == expected, answer.text
     assert answer.json()["error"]["code"].startswith("globus_")
 
@@ -194,7 +190,7 @@ def test_what_the_service_refuses_is_told_at_once(site: Site, status: int, code:
 def test_a_worker_that_dies_before_the_function_ran_costs_a_second_try(site: Site):
     before = site.gauge("meshnode_globus_resubmissions_total")
     site.globus.fault(match={"route": "submit"}, workerLost=True, times=1)
-    answer = site.chat()
+    answer = chat(site.api, TOKEN, "stubbed")
     assert answer.status_code == 200, answer.text
     assert site.gauge("meshnode_globus_resubmissions_total") == before + 1
 
@@ -206,31 +202,31 @@ def test_failures_in_a_row_are_a_state_and_a_users_own_deadline_is_none(site: Si
                 "Authorization": f"Bearer {TOKEN}", "Mesh-Deadline": "0.3"},
             json={"model": "counted", "messages": [{"role": "user", "content": "Hello."}], "stub_pause_seconds": 5})
         assert answer.status_code == 504, answer.text
-        assert site.chat("counted", stub_status=500).status_code == 500
+        assert chat(site.api, TOKEN, "counted", stub_status=500).status_code == 500
     assert site.state("counted") == "running", "users who make requests fail take the model from nobody"
     for _ in range(3):
         body = json.dumps({"code": "FUNCTION_NOT_PERMITTED", "message": "not permitted"})
         site.globus.fault(match={"route": "submit"}, status=403, times=1, body=body)
-        assert site.chat("counted").status_code == 502
+        assert chat(site.api, TOKEN, "counted").status_code == 502
     wait_for("the catalog says failed", lambda: site.state("counted") == "failed", START_SECONDS)
-    assert site.chat("counted").status_code == 503
-    assert site.chat().status_code == 200, "another model at the same endpoint goes on"
+    assert chat(site.api, TOKEN, "counted").status_code == 503
+    assert chat(site.api, TOKEN, "stubbed").status_code == 200, "another model at the same endpoint goes on"
 
 
 @pytest.mark.parametrize("model, reason", [("locked", "refuses the site's own key"), ("keyless", "NO_SUCH_KEY holds no key")])
 def test_a_bad_key_is_the_sites_failure(site: Site, model: str, reason: str):
-    answer = site.chat(model, stub_status=401)
+    answer = chat(site.api, TOKEN, model, stub_status=401)
     assert answer.status_code == 502 and reason in answer.text
     assert f"model={model} endpoint={ENDPOINT} request={answer.headers['X-Request-Id']}" in answer.text
     wait_for("the catalog says failed", lambda: site.state(model) == "failed", START_SECONDS)
-    again = site.chat(model)
+    again = chat(site.api, TOKEN, model)
     assert again.status_code == 503 and reason in again.text
 
 
 def test_a_function_without_a_start_frame_is_judged_by_its_endpoint(site: Site):
     site.globus.fault(match={"route": "submit"}, lostTask=True, times=1)
     with concurrent.futures.ThreadPoolExecutor() as pool:
-        waiting = pool.submit(site.chat, "unstarted")
+        waiting = pool.submit(chat, site.api, TOKEN, "unstarted")
         wait_for("the task", lambda: site.gauge("meshnode_globus_callbacks") == 1, START_SECONDS)
         site.globus.fault(endpoint=ENDPOINT, state="offline")
     assert waiting.result().status_code == 503 and "Retry-After" in waiting.result().headers
@@ -241,26 +237,26 @@ def test_a_function_without_a_start_frame_is_judged_by_its_endpoint(site: Site):
 def test_the_first_task_of_a_model_is_lost(site: Site):
     """No task has shown yet that the function calls back, and Globus reports the endpoint as online."""
     site.globus.fault(match={"route": "submit"}, lostTask=True, times=2)
-    answer = site.chat("new")
+    answer = chat(site.api, TOKEN, "new")
     assert answer.status_code == 503 and "Retry-After" in answer.headers
-    wait_for("the model answers", lambda: site.chat("new").is_success, QUIET_SECONDS)
+    wait_for("the model answers", lambda: chat(site.api, TOKEN, "new").is_success, QUIET_SECONDS)
 
 
 def test_a_function_that_raises(site: Site):
-    answer = site.chat("raising")
+    answer = chat(site.api, TOKEN, "raising")
     assert answer.status_code == 502
     assert "ValueError" in answer.json()["error"]["message"]
     assert "/etc/secret" not in answer.text and "Traceback" not in answer.text
 
 
 def test_a_result_of_eleven_megabytes(site: Site):
-    answer = site.chat("large")
+    answer = chat(site.api, TOKEN, "large")
     assert answer.status_code == 502
     assert "MaxResultSizeExceeded" in answer.json()["error"]["message"]
 
 
 def test_a_result_that_names_a_class(site: Site):
-    answer = site.chat("pickled")
+    answer = chat(site.api, TOKEN, "pickled")
     assert answer.status_code == 502
     error = answer.json()["error"]
     assert error["code"] == "globus_bad_result" and "datetime" in error["message"]
@@ -268,7 +264,7 @@ def test_a_result_that_names_a_class(site: Site):
 
 def test_a_task_that_never_ends(site: Site):
     """Its deadline ends the request; Compute has no cancel, so the emulation's Python runs on until it is told otherwise."""
-    answer = site.chat("endless")
+    answer = chat(site.api, TOKEN, "endless")
     assert answer.status_code == 504
     assert answer.json()["error"]["code"] == "deadline_exceeded"
     wait_for("nobody waits for its answer", lambda: site.gauge("meshnode_globus_callbacks") == 0, START_SECONDS)
@@ -309,7 +305,7 @@ def test_an_endpoint_that_goes_offline_is_offline_in_the_catalog(site: Site):
     wait_for("its models are gone from the list", lambda: site.state("endless") == "gone", START_SECONDS)
     site.globus.fault(endpoint=ENDPOINT, state="online")
     wait_for("and come back", lambda: site.state("endless") == "running", START_SECONDS)
-    assert site.chat().status_code == 200
+    assert chat(site.api, TOKEN, "stubbed").status_code == 200
 
 
 def test_fifty_requests_at_once(site: Site):
@@ -318,7 +314,7 @@ def test_fifty_requests_at_once(site: Site):
 
     before = len(submits())
     answers: list[int] = []
-    threads = [threading.Thread(target=lambda: answers.append(site.chat("crowded").status_code)) for _ in range(50)]
+    threads = [threading.Thread(target=lambda: answers.append(chat(site.api, TOKEN, "crowded").status_code)) for _ in range(50)]
     for thread in threads:
         thread.start()
     for thread in threads:
@@ -331,7 +327,7 @@ def test_fifty_requests_at_once(site: Site):
 
 
 def test_an_answer_larger_than_a_result_may_be_is_streamed_all_the_same(site: Site, stub: Stub):
-    answer = site.chat(stream=True, stub_events=60000)
+    answer = chat(site.api, TOKEN, "stubbed", stream=True, stub_events=60000)
     assert answer.status_code == 200
     assert len(answer.content) > 10_485_760
     assert answer.text.rstrip().endswith("data: [DONE]")

@@ -11,10 +11,10 @@ import subprocess
 import pytest
 
 from testkit.certificates import Authority
+from testkit.clients.chat import bearer
 from testkit.processes import free_port, wait_for
 from testkit.rigs.harness import PROGRAM, run
 from testkit.rigs.job_sites import Federation
-from testkit.rigs.lab import bearer
 from testkit.rigs.lone_node import SECONDS, lone_node
 from testkit.rigs.nodes import TOKENS, write_configuration
 from testkit.rigs.sudden_end import killed_at

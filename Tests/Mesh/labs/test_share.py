@@ -15,9 +15,10 @@ from cryptography import x509
 from cryptography.hazmat.primitives import hashes, serialization
 
 from testkit.clients.browser import PROGRAM as CHROMIUM
+from testkit.clients.chat import bearer
 from testkit.manual import lab_story
 from testkit.processes import wait_for
-from testkit.rigs.lab import PORT, SECONDS, URL, WORKSTATION, Lab, bearer, question, stand_in_ollama
+from testkit.rigs.lab import PORT, SECONDS, URL, WORKSTATION, Lab, question, stand_in_ollama
 from testkit.rigs.sites import Clock
 
 DAY = 86_400

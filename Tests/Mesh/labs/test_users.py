@@ -10,11 +10,12 @@ import pytest
 
 from testkit.clients.browser import PROGRAM as CHROMIUM
 from testkit.clients.browser import Browser
+from testkit.clients.chat import bearer
 from testkit.clients.visitor import Visitor
 from testkit.inference.server_stand_in import chunk
 from testkit.processes import wait_for
 from testkit.rigs.harness import run
-from testkit.rigs.lab import bearer, question
+from testkit.rigs.lab import question
 from testkit.rigs.lone_node import SECONDS, entry, lone_node
 from testkit.rigs.nodes import TOKENS
 from testkit.rigs.sites import Clock

@@ -15,12 +15,13 @@ from collections.abc import Iterator
 import httpx
 import pytest
 
+from testkit.clients.chat import bearer
 from testkit.inference.server_stand_in import StandIn, completion
 from testkit.manual.pages import PAGES
 from testkit.manual.tutorial import CTRL_D, Tutorial, matches, write_program
 from testkit.processes import wait_for
 from testkit.rigs.job_sites import SERVER
-from testkit.rigs.lab import OLLAMA_PORT, PORT, SECONDS, Machine, bearer, question
+from testkit.rigs.lab import OLLAMA_PORT, PORT, SECONDS, Machine, question
 from testkit.stand_ins.globus_emulation import emulation
 from testkit.stand_ins.model_hub import model_files, serving_hub
 from testkit.standalone import slurm_stand_in

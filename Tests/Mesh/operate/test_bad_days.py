@@ -21,6 +21,7 @@ from cryptography.hazmat.primitives.serialization import load_pem_private_key
 
 from operate.test_audit import Receiver, syslog
 from testkit.certificates import Authority
+from testkit.clients.chat import chat
 from testkit.clients.rawhttp import chat_request, exchange
 from testkit.inference.stub import CHAT_MODEL, Stub
 from testkit.processes import free_port, wait_for
@@ -50,10 +51,6 @@ def secret(path: pathlib.Path, content: bytes) -> str:
     path.touch(0o600)
     path.write_bytes(content)
     return str(path)
-
-
-def chat(place: Place, model: str) -> httpx.Response:
-    return place.ask("/v1/chat/completions", json={"model": model, "messages": [{"role": "user", "content": "Hi."}]})
 
 
 def address(place: Place) -> tuple[str, int]:
@@ -123,12 +120,12 @@ def test_a_start_command_may_leave_its_server_behind(tmp_path: pathlib.Path, pla
     change(place, models=[{"id": "late", "backend": {"kind": "openai", "url": f"http://127.0.0.1:{port}"},
                            "start": {"command": ["sh", f"{tmp_path}/start.sh"], "expectedSeconds": 5}}])
     with serving(place.configuration, prefix=[*AS_PROCESS_1, "--mount-proc"]) as (process, _):
-        wait_for("an answer", lambda: chat(place, "late").is_success, SECONDS)
+        wait_for("an answer", lambda: chat(place.api, TOKENS["operator"], "late").is_success, SECONDS)
         (tmp_path / "go").touch()
         wait_for("its output is taken", (tmp_path / "written").exists, SECONDS)
         (node,) = pathlib.Path(f"/proc/{process.pid}/task/{process.pid}/children").read_text().split()
         wait_for("no zombie", lambda: b"Z" not in subprocess.check_output(["ps", "-o", "s=", "--ppid", node]), SECONDS)
-        assert chat(place, "late").is_success and "could not be started" not in place.log()
+        assert chat(place.api, TOKENS["operator"], "late").is_success and "could not be started" not in place.log()
     assert "/proc" not in place.log()
     assert not int((tmp_path / "signals").read_text().split()[1], 16) >> signal.SIGPIPE - 1 & 1
     assert "socket" not in (tmp_path / "descriptors").read_text()
@@ -140,7 +137,8 @@ def test_a_start_command_may_print_much(place: Place):
     change(place, models=[{"id": "loud", "backend": {"kind": "openai", "url": f"http://127.0.0.1:{port}"},
                            "start": {"command": ["sh", "-c", script], "expectedSeconds": 5}}])
     with serving(place.configuration, prefix=[*AS_PROCESS_1, "--mount-proc"]):
-        wait_for("the start", lambda: chat(place, "loud").is_success or "could not be started" in place.log(), SECONDS)
+        wait_for("the start", lambda: chat(place.api, TOKENS["operator"], "loud").is_success
+                 or "could not be started" in place.log(), SECONDS)
         assert "could not be started" not in place.log()
 
 
@@ -213,9 +211,9 @@ def test_a_bad_key_takes_its_model_out_until_it_is_fixed(tmp_path: pathlib.Path,
     assert checked.returncode == 2 and "model keyed" in checked.stderr and "two words" not in checked.stderr
     with place.running():
         place.chat()
-        assert "key of its server cannot be read" in chat(place, "keyed").text
+        assert "key of its server cannot be read" in chat(place.api, TOKENS["operator"], "keyed").text
         secret(tmp_path / "key", 'API_KEY="sk-1"\r\n'.encode("utf-16"))
-        wait_for("the model is back", lambda: chat(place, "keyed").is_success, SECONDS)
+        wait_for("the model is back", lambda: chat(place.api, TOKENS["operator"], "keyed").is_success, SECONDS)
 
 
 def test_check_refuses_what_serve_refuses(tmp_path: pathlib.Path, place: Place):

@@ -146,21 +146,18 @@ def test_a_key_and_a_token(blocked: Mesh):
     alpha = blocked.node("alpha")
     made = blocked.post(alpha, "/v1/keys", role="user", json={"name": "laptop"}).json()
 
-    def chat(key: str) -> httpx.Response:
-        return blocked.chat(alpha, "home", headers={"Authorization": f"Bearer {key}"})
-
     found = interrupted(
         blocked, alpha, "solo", lambda: block(blocked, alpha, "key", made["id"]), token=made["key"])
     assert found["code"] == "key_blocked"
-    refused = chat(made["key"])
+    refused = blocked.chat(alpha, "home", token=made["key"])
     assert refused.status_code == 403 and error(refused)["code"] == "key_blocked"
-    assert chat(blocked.tokens["user"]).status_code == 200, "the owner's other tokens are not blocked"
+    assert blocked.chat(alpha, "home").status_code == 200, "the owner's other tokens are not blocked"
     other = blocked.post(alpha, "/v1/keys", role="user", json={"name": "other"}).json()
-    assert chat(other["key"]).status_code == 200
+    assert blocked.chat(alpha, "home", token=other["key"]).status_code == 200
     # A static token takes the keys along that were made by it.
     block(blocked, alpha, "key", "user")
     for key in (blocked.tokens["user"], other["key"]):
-        refused = chat(key)
+        refused = blocked.chat(alpha, "home", token=key)
         assert refused.status_code == 403 and error(refused)["code"] == "key_blocked"
 
 

@@ -55,7 +55,7 @@ class Day:
     # The error messages that users got, by model.
     errors: dict[str, list[str]] = dataclasses.field(default_factory=lambda: collections.defaultdict(list))
 
-    def ask(self, site: str, model: str) -> None:
+    def note_error(self, site: str, model: str) -> None:
         answer = self.mesh.chat(self.mesh.node(site), model, max_tokens=2)
         if answer.is_error:
             self.errors[model.partition("@")[0]].append(answer.json()["error"]["message"])
@@ -82,13 +82,14 @@ class Day:
         client = mesh.client(mesh.node("argonne"))
         batches = [submit(client, [line(number, "llama-3.3-70b") for number in range(LINES)]) for _ in range(BATCHES)]
         wait_for("the model is lost", lambda: ("modelLost", None, "apertus-70b") in self.alerts(), SECONDS)
-        self.ask("argonne", "apertus-70b")
+        self.note_error("argonne", "apertus-70b")
         for _ in range(20):
-            self.ask("nersc", "qwen3-32b")
-        wait_for("six failures", lambda: self.ask("argonne", "qwen3-32b@nersc") or len(self.errors["qwen3-32b"]) >= 6,
+            self.note_error("nersc", "qwen3-32b")
+        wait_for("six failures",
+                 lambda: self.note_error("argonne", "qwen3-32b@nersc") or len(self.errors["qwen3-32b"]) >= 6,
                  SECONDS)
         with concurrent.futures.ThreadPoolExecutor(8) as pool:
-            list(pool.map(self.ask, ["argonne", "oakridge"] * 16, ["deepseek-r1"] * 32))
+            list(pool.map(self.note_error, ["argonne", "oakridge"] * 16, ["deepseek-r1"] * 32))
         assert all(ended(client, batch, SECONDS).request_counts.completed == LINES for batch in batches)
 
 
@@ -104,7 +105,7 @@ def day(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Day]:
         print(f"\n{len(mesh.nodes)} sites were ready after {time.monotonic() - began:.0f} s")
         with contextlib.closing(Prometheus(mesh, folder, every="5s")) as prometheus:
             wait_for("all nodes are scraped",
-                     lambda: len(prometheus.ask("query", query="meshnode_findings")["result"]) == len(mesh.nodes),
+                     lambda: len(prometheus.read("query", query="meshnode_findings")["result"]) == len(mesh.nodes),
                      SECONDS)
             one = Day(mesh, prometheus)
             one.happen()
@@ -152,7 +153,7 @@ def test_commands_agree_and_fit_100_columns(day: Day):
 
 def test_one_alert_for_each_cause(day: Day):
     def active() -> list[tuple[str, str]]:
-        labels = [alert["labels"] for alert in day.prometheus.ask("alerts")["alerts"]]
+        labels = [alert["labels"] for alert in day.prometheus.read("alerts")["alerts"]]
         return sorted((one["alertname"], one.get("site") or one.get("model") or one["instance"]) for one in labels)
 
     expected = [("MeshNodeModelAway", "apertus-70b"), ("MeshNodePeersAway", "cscs"), ("MeshNodePeersAway", "juelich"),

@@ -52,11 +52,6 @@ def observed(tmp_path_factory: pytest.TempPathFactory, collector: Collector, ser
         yield running
 
 
-def ask(mesh: Mesh, marker: str, headers: dict[str, str] | None = None, **fields: object) -> httpx.Response:
-    body = {"model": CHAT_MODEL, "messages": [{"role": "user", "content": marker}], **fields}
-    return mesh.post(mesh.node("alpha"), "/v1/chat/completions", headers=headers, json=body)
-
-
 # Traces
 
 WAY = {"alpha/a1", "gamma/g1"}
@@ -72,7 +67,8 @@ def spans(collector: Collector, trace: str, nodes: set[str] = WAY) -> list[Span]
 def test_a_trace_over_three_nodes(observed: Mesh, collector: Collector, server: Stub):
     def try_two() -> tuple[str, str, str, httpx.Response] | None:
         trace, client, marker = secrets.token_hex(16), secrets.token_hex(8), secrets.token_hex(8)
-        answer = ask(observed, marker, {"traceparent": f"00-{trace}-{client}-01", "tracestate": "vendor=x"}, stream=True)
+        headers = {"traceparent": f"00-{trace}-{client}-01", "tracestate": "vendor=x"}
+        answer = observed.chat("alpha", CHAT_MODEL, headers, text=marker, stream=True)
         assert answer.headers["x-mesh-site"] == "gamma"
         return (trace, client, marker, answer) if "tries=2" in answer.headers["x-mesh-route"] else None
 
@@ -112,7 +108,7 @@ def test_a_trace_over_three_nodes(observed: Mesh, collector: Collector, server: 
 
 def test_a_request_without_a_trace_gets_one_by_its_own_id(observed: Mesh, collector: Collector, server: Stub):
     marker = secrets.token_hex(8)
-    answer = ask(observed, marker, {"traceparent": "00-none", "tracestate": "vendor=x"})
+    answer = observed.chat("alpha", CHAT_MODEL, {"traceparent": "00-none", "tracestate": "vendor=x"}, text=marker)
     trace = answer.headers["x-request-id"].removeprefix("req_")
     root, = (span for span in spans(collector, trace) if not span.parent)
     assert root.node == "alpha/a1"
@@ -121,8 +117,8 @@ def test_a_request_without_a_trace_gets_one_by_its_own_id(observed: Mesh, collec
 
 def test_who_asks_decides(observed: Mesh, collector: Collector, server: Stub):
     trace, marker = secrets.token_hex(16), secrets.token_hex(8)
-    ask(observed, marker, {"traceparent": f"00-{trace}-{secrets.token_hex(8)}-00"})
-    later = ask(observed, "later")
+    observed.chat("alpha", CHAT_MODEL, {"traceparent": f"00-{trace}-{secrets.token_hex(8)}-00"}, text=marker)
+    later = observed.chat("alpha", CHAT_MODEL, text="later")
     spans(collector, later.headers["x-request-id"].removeprefix("req_"))
     assert collector.spans(trace) == []
     sent = {name.lower(): value for name, value in server.request_with(marker)["headers"].items()}
@@ -138,21 +134,21 @@ def test_what_is_refused_is_traced_too(observed: Mesh, collector: Collector):
 
 def test_a_collector_that_is_away_for_a_moment_misses_nothing(observed: Mesh, collector: Collector):
     collector.refusals = 3
-    answer = ask(observed, "while it is away")
+    answer = observed.chat("alpha", CHAT_MODEL, text="while it is away")
     spans(collector, answer.headers["x-request-id"].removeprefix("req_"))
 
 
 def test_absurd_answers_of_a_collector_harm_nobody(observed: Mesh, collector: Collector):
     for rejected in (-2**63, 2**63 - 1, 2**63 - 1):
         collector.answer = json.dumps({"partialSuccess": {"rejectedSpans": str(rejected)}}).encode()
-        spans(collector, ask(observed, "an absurd answer").headers["x-request-id"].removeprefix("req_"))
+        spans(collector, observed.chat("alpha", CHAT_MODEL, text="an absurd answer").headers["x-request-id"].removeprefix("req_"))
     collector.answer = b"{}"
-    spans(collector, ask(observed, "a good one").headers["x-request-id"].removeprefix("req_"))
+    spans(collector, observed.chat("alpha", CHAT_MODEL, text="a good one").headers["x-request-id"].removeprefix("req_"))
 
 
 def test_traces_hold_nothing_of_users(observed: Mesh, collector: Collector):
     marker = secrets.token_hex(8)
-    answer = ask(observed, marker)
+    answer = observed.chat("alpha", CHAT_MODEL, text=marker)
     spans(collector, answer.headers["x-request-id"].removeprefix("req_"))
     told = b"".join(collector.bodies)
     for secret in (marker, "from the stub", observed.tokens["user"], "user.name"):
@@ -164,7 +160,7 @@ def test_traces_hold_nothing_of_users(observed: Mesh, collector: Collector):
 # Metrics
 
 def test_openmetrics(observed: Mesh):
-    ask(observed, "counted")
+    observed.chat("alpha", CHAT_MODEL, text="counted")
     for node in observed.nodes:
         answer = httpx.get(f"{node.api}/metrics", headers={
             **observed.headers("viewer"), "Accept": "application/openmetrics-text;version=1.0.0,text/plain;q=0.5"})
@@ -217,7 +213,7 @@ class Prometheus:
             ["prometheus", f"--config.file={folder}/prometheus.yml", f"--storage.tsdb.path={folder}/data",
              f"--web.listen-address={self.url.removeprefix('http://')}"], stdout=self.log, stderr=self.log)
 
-    def ask(self, path: str, **parameters: str) -> object:
+    def read(self, path: str, **parameters: str) -> object:
         answer = httpx.get(f"{self.url}/api/v1/{path}", params=parameters, timeout=10).json()
         assert answer["status"] == "success", (parameters, answer)
         return answer["data"]
@@ -232,7 +228,7 @@ class Prometheus:
 @pytest.fixture(scope="module")
 def prometheus(observed: Mesh, tmp_path_factory: pytest.TempPathFactory):
     for _ in range(3):
-        ask(observed, "for a dashboard", stream=True)
+        observed.chat("alpha", CHAT_MODEL, text="for a dashboard", stream=True)
         observed.chat(observed.node("alpha"), "own")
     running = Prometheus(observed, tmp_path_factory.mktemp("prometheus"))
     yield running
@@ -241,20 +237,20 @@ def prometheus(observed: Mesh, tmp_path_factory: pytest.TempPathFactory):
 
 def test_prometheus_reads_every_node_and_finds_all_that_is_asked_for(observed: Mesh, prometheus: Prometheus):
     def is_up() -> bool:
-        return len(prometheus.ask("query", query='up{job="meshnode"} == 1')["result"]) == len(observed.nodes)
+        return len(prometheus.read("query", query='up{job="meshnode"} == 1')["result"]) == len(observed.nodes)
 
     wait_for("all nodes are asked", is_up, SCRAPED_SECONDS)
     # Only a mesh in trouble has this one: test_findings.py.
-    names = {"meshnode_finding", *prometheus.ask("label/__name__/values")}
+    names = {"meshnode_finding", *prometheus.read("label/__name__/values")}
     # This mesh has no jobs. The reference is generated from the program.
     names.update(re.findall(r"`(meshnode_(?:job|scheduler)\w+)`", (ROOT / "docs/reference/metrics.md").read_text()))
     for query in QUERIES + [alert["expr"] for alert in ALERTS]:
         query = query.replace("$__rate_interval", "1m").replace("$instance", ".*").replace("$model", ".*")
-        prometheus.ask("query", query=query)
+        prometheus.read("query", query=query)
         asked = set(re.findall(r"\b(?:meshnode_|vllm:|process_)\w+", query))
         # `up` is Prometheus' own.
         assert asked <= names and (asked or re.match(r"up\b", query)), (query, asked - names)
-    rules = prometheus.ask("rules")["groups"][0]["rules"]
+    rules = prometheus.read("rules")["groups"][0]["rules"]
     assert len(rules) == len(ALERTS)
 
 
@@ -266,7 +262,7 @@ def lines(mesh: Mesh, site: str) -> list[dict]:
 
 def test_one_line_a_request_by_the_same_id_at_each_node(observed: Mesh):
     marker = secrets.token_hex(8)
-    answer = ask(observed, marker, stream=True)
+    answer = observed.chat("alpha", CHAT_MODEL, text=marker, stream=True)
 
     def found(site: str) -> list[dict]:
         return [line for line in lines(observed, site) if line.get("requestId") == answer.headers["x-request-id"]]

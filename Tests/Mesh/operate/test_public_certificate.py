@@ -9,10 +9,11 @@ import subprocess
 import httpx
 import pytest
 
+from testkit.clients.chat import bearer
 from testkit.inference.server_stand_in import chunk
 from testkit.manual.pages import PAGES
 from testkit.processes import wait_for
-from testkit.rigs.lab import PORT, SECONDS, Lab, bearer, question, stand_in_ollama
+from testkit.rigs.lab import PORT, SECONDS, Lab, question, stand_in_ollama
 
 NAME = "llm.example.org"
 PAGE = PAGES["docs/serve/lab.md"]

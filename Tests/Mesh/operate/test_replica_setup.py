@@ -10,12 +10,12 @@ import httpx
 import pytest
 import yaml
 
+from testkit.clients.chat import bearer
 from testkit.inference.server_stand_in import NAME, StandIn
 from testkit.processes import free_port, wait_for
 from testkit.rigs.harness import PROGRAM, ROOT, Mesh, write_topology
 from testkit.rigs.job_sites import OPERATOR, SECONDS
 from testkit.rigs.joining import invite
-from testkit.rigs.lab import bearer
 from testkit.rigs.lone_node import entry
 from testkit.rigs.nodes import TOKENS, serving
 from testkit.rigs.replicas import Replicas, write_secret

@@ -15,6 +15,7 @@ import time
 import httpx
 import pytest
 
+from testkit.clients.chat import bearer
 from testkit.clients.local_proxy import connected
 from testkit.clients.tables import await_end, create, repeat
 from testkit.clients.user import User
@@ -22,7 +23,7 @@ from testkit.inference.server_stand_in import StandIn
 from testkit.processes import wait_for
 from testkit.rigs.harness import contents, run
 from testkit.rigs.job_sites import OPERATOR, SECONDS, Node
-from testkit.rigs.lab import bearer, question
+from testkit.rigs.lab import question
 from testkit.rigs.lone_node import entry
 from testkit.rigs.nodes import TOKENS
 from testkit.rigs.replicas import Replicas, stop, write_secret

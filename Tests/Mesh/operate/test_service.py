@@ -15,6 +15,7 @@ from collections.abc import Iterator
 import httpx
 import pytest
 
+from testkit.clients.chat import chat
 from testkit.inference.stub import CHAT_MODEL, EMBEDDING_MODEL, Stub
 from testkit.processes import free_port, wait_for
 from testkit.rigs.harness import STOP_SECONDS
@@ -35,10 +36,6 @@ os.execv(command[0], command)
 @pytest.fixture
 def place(tmp_path: pathlib.Path, stub: Stub) -> Place:
     return Place(tmp_path, stub)
-
-
-def chat(place: Place, model: str = CHAT_MODEL, role: str = "user", **more: object) -> httpx.Response:
-    return place.ask("/v1/chat/completions", role, json={"model": model, "messages": [], **more})
 
 
 def change(place: Place, process: subprocess.Popen, **settings: object) -> str:
@@ -62,17 +59,17 @@ def test_models_come_and_go_without_a_restart(place: Place, stub: Stub):
             json={"model": CHAT_MODEL, "messages": [], "stream": True, "stub_events": 40, "stub_pause_seconds": 0.1}) as stream:
         lines = stream.iter_lines()
         assert next(lines).startswith("data: ")
-        assert chat(place, "other").status_code == 404
+        assert chat(place.api, TOKENS["user"], "other").status_code == 404
         # By another way to the same server: a server of its own for the node.
         other = {"id": "other", "backend": {**backend, "url": backend["url"].replace("127.0.0.1", "localhost"),
                                             "upstreamModel": CHAT_MODEL}}
         said = change(place, process, models=[*place.settings["models"], other])
         assert "model other" in said and "restart" not in said
-        wait_for("the new model answers", lambda: chat(place, "other").status_code == 200, SEEN_SECONDS)
+        wait_for("the new model answers", lambda: chat(place.api, TOKENS["user"], "other").status_code == 200, SEEN_SECONDS)
         # The one that has a request under way goes.
         change(place, process, models=[other])
-        wait_for("the old model is gone", lambda: chat(place).status_code == 404, SEEN_SECONDS)
-        assert chat(place, "other").status_code == 200
+        wait_for("the old model is gone", lambda: chat(place.api, TOKENS["user"], CHAT_MODEL).status_code == 404, SEEN_SECONDS)
+        assert chat(place.api, TOKENS["user"], "other").status_code == 200
         assert "data: [DONE]" in lines, "a request under way does not notice"
 
 
@@ -82,24 +79,25 @@ def test_a_model_that_only_says_something_else_keeps_its_requests(place: Place):
         failures = []
         ended = threading.Event()
 
-        def ask() -> None:
+        def keep_asking() -> None:
             while not ended.is_set():
-                if (answer := chat(place)).status_code != 200:
+                if (answer := chat(place.api, TOKENS["user"], CHAT_MODEL)).status_code != 200:
                     failures.append(answer.text)
 
-        asker = threading.Thread(target=ask)
+        asker = threading.Thread(target=keep_asking)
         asker.start()
         try:
             for alias in ("first", "second", "third"):
                 change(place, process, models=[{**model, "aliases": [alias]}])
-                wait_for("the alias is known", lambda name=alias: chat(place, name).status_code == 200, SEEN_SECONDS)
+                wait_for("the alias is known",
+                         lambda name=alias: chat(place.api, TOKENS["user"], name).status_code == 200, SEEN_SECONDS)
         finally:
             ended.set()
             asker.join()
         assert not failures
         denied = {**model, "access": {"users": ["somebody"]}}
         change(place, process, models=[denied])
-        wait_for("the rule is applied", lambda: chat(place).status_code == 403, SEEN_SECONDS)
+        wait_for("the rule is applied", lambda: chat(place.api, TOKENS["user"], CHAT_MODEL).status_code == 403, SEEN_SECONDS)
 
 
 def test_tokens_quotas_and_log(place: Place):
@@ -112,9 +110,10 @@ def test_tokens_quotas_and_log(place: Place):
         waiting = [json.loads(line)["message"] for line in said.splitlines() if "restart" in line]
         assert waiting == ["needs a restart to take effect: limits.bodyBytes"]
         assert place.ask("/mesh/topology", "viewer").status_code == 401
-        assert chat(place).status_code == 200
+        assert chat(place.api, TOKENS["user"], CHAT_MODEL).status_code == 200
         # The minute that counts may end between two.
-        assert 429 in (chat(place).status_code, chat(place).status_code)
+        assert 429 in (chat(place.api, TOKENS["user"], CHAT_MODEL).status_code,
+                       chat(place.api, TOKENS["user"], CHAT_MODEL).status_code)
 
 
 def test_a_file_with_errors_changes_nothing(place: Place):
@@ -123,11 +122,11 @@ def test_a_file_with_errors_changes_nothing(place: Place):
                 {**place.settings, "tls": {"certificateFile": "none.pem", "keyFile": "none.key"}}), "tls.keyFile")):
             said = reload(place, process, text)
             assert wrong in said and "stays active" in said
-            assert chat(place).status_code == 200
+            assert chat(place.api, TOKENS["user"], CHAT_MODEL).status_code == 200
         place.configuration.unlink()
         process.send_signal(signal.SIGHUP)
         wait_for("it says that there is none", lambda: place.log().count("stays active") == 4, SEEN_SECONDS)
-        assert chat(place).status_code == 200
+        assert chat(place.api, TOKENS["user"], CHAT_MODEL).status_code == 200
 
 
 class Manager:
@@ -150,7 +149,7 @@ def test_the_manager_is_told(place: Place, tmp_path: pathlib.Path):
         said = [manager.heard()]
         while "READY" not in said[-1]:
             said.append(manager.heard())
-        assert chat(place).status_code == 200, "ready is when requests are served"
+        assert chat(place.api, TOKENS["user"], CHAT_MODEL).status_code == 200, "ready is when requests are served"
         before = time.monotonic_ns() // 1000
         process.send_signal(signal.SIGHUP)
         while "RELOADING" not in said[-1]:
@@ -186,7 +185,7 @@ def test_restarts_under_load_refuse_nobody(place: Place):
     ended = threading.Event()
     counts, failures = [0] * 6, []
 
-    def ask(index: int) -> None:
+    def keep_asking(index: int) -> None:
         """Half of the clients keep their connection, half make one for each request."""
         with httpx.Client(timeout=60, headers=place.headers("user")) as kept:
             while not ended.is_set():
@@ -201,7 +200,7 @@ def test_restarts_under_load_refuse_nobody(place: Place):
                 counts[index] += 1
 
     with held_port(place) as prefix:
-        clients = [threading.Thread(target=ask, args=(index,)) for index in range(len(counts))]
+        clients = [threading.Thread(target=keep_asking, args=(index,)) for index in range(len(counts))]
         for client in clients:
             client.start()
         try:

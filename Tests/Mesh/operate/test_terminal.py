@@ -20,7 +20,7 @@ from testkit.rigs.harness import PROGRAM, Mesh, Node, run, write_topology
 SECONDS = 30
 
 
-def ask(mesh: Mesh, node: Node, *arguments: object, role: str = "viewer", code: int = 0) -> str:
+def output_of(mesh: Mesh, node: Node, *arguments: object, role: str = "viewer", code: int = 0) -> str:
     result = run(*arguments, "--node", node.api, token=mesh.tokens[role])
     assert result.returncode == code, result
     return result.stdout if code == 0 else result.stderr
@@ -48,9 +48,9 @@ def output(mesh: Mesh, node: Node, *arguments: str, role: str = "viewer"):
 
 def test_status_of_a_mesh_in_which_nothing_is_wrong(mesh: Mesh, site: str):
     node = mesh.node(site)
-    text = wait_for("all are alive", lambda: "3 nodes alive" in (said := ask(mesh, node, "status")) and said, SECONDS)
+    text = wait_for("all are alive", lambda: "3 nodes alive" in (said := output_of(mesh, node, "status")) and said, SECONDS)
     assert "3 sites, 3 nodes alive" in text and "\x1b" not in text
-    answer = json.loads(ask(mesh, node, "status", "--json"))
+    answer = json.loads(output_of(mesh, node, "status", "--json"))
     assert answer["federation"] == mesh.federation and len(answer["sites"]) == 3
     assert [one for one in answer["findings"] if one["level"] == "fail"] == []
     health = mesh.get("/mesh/health", node=node).json()["nodes"]
@@ -61,16 +61,16 @@ def test_status_of_a_mesh_in_which_nothing_is_wrong(mesh: Mesh, site: str):
 def test_what_is_wrong_comes_first(start_mesh):
     mesh = start_mesh("fragile.json5")
     alpha = mesh.node("alpha")
-    loss = ask(mesh, alpha, "status", "--without", "beta")
+    loss = output_of(mesh, alpha, "status", "--without", "beta")
     assert re.search(r"^solo +no site +\d+ +0$", loss, re.M), loss
-    assert "allowed: alpha, beta, gamma" in ask(mesh, alpha, "status", "--without", "delta", code=2)
+    assert "allowed: alpha, beta, gamma" in output_of(mesh, alpha, "status", "--without", "delta", code=2)
     mesh.kill(mesh.node("beta"))
 
     def said() -> str:
-        first = ask(mesh, alpha, "status").splitlines()[1]
+        first = output_of(mesh, alpha, "status").splitlines()[1]
         return first if re.match(r"fail +node +beta/b1 is (unreachable|dead) ", first) else ""
     wait_for("the dead node stands first", said, 60)
-    assert "solo is available at no site" in ask(mesh, alpha, "status")
+    assert "solo is available at no site" in output_of(mesh, alpha, "status")
 
 
 # events
@@ -78,12 +78,12 @@ def test_what_is_wrong_comes_first(start_mesh):
 
 def test_events_as_lines_and_as_json(mesh: Mesh):
     node = mesh.node("alpha")
-    text = ask(mesh, node, "events", "--kind", "node")
+    text = output_of(mesh, node, "events", "--kind", "node")
     assert re.search(r"^2\d+-.*Z  node +beta/b1 is alive", text, re.M), text
-    events = [json.loads(line) for line in ask(mesh, node, "events", "--json").splitlines()]
+    events = [json.loads(line) for line in output_of(mesh, node, "events", "--json").splitlines()]
     ids = [event["id"] for event in events if "id" in event]
     assert ids == sorted(ids) and len(ids) > 3
-    behind = [json.loads(line) for line in ask(mesh, node, "events", "--json", "--after", ids[1]).splitlines()]
+    behind = [json.loads(line) for line in output_of(mesh, node, "events", "--json", "--after", ids[1]).splitlines()]
     assert behind[0]["id"] == ids[2]
     assert mesh.get("/mesh/events?follow=perhaps", node=node).status_code == 400
 
@@ -117,7 +117,7 @@ def test_top_counts_what_is_asked(mesh: Mesh):
     user = threading.Thread(target=load)
     user.start()
     try:
-        frame = json.loads(ask(mesh, node, "top", "--once", "--json", "--every-seconds", "1"))
+        frame = json.loads(output_of(mesh, node, "top", "--once", "--json", "--every-seconds", "1"))
         rows = [row for row in frame["rows"] if row["model"] == "pair"]
         assert {row["site"] for row in rows} == {"beta", "gamma"}
         assert sum(row["requestsPerSecond"] for row in rows) > 0 and sum(row["tokensPerSecond"] for row in rows) > 0
@@ -126,7 +126,8 @@ def test_top_counts_what_is_asked(mesh: Mesh):
             assert not any("\x1b" in line for line in lines)
         # The site's own measure is told with its load, every 10 s at most.
         wait_for("the time to the first token", lambda: any(
-            row["timeToFirstTokenSeconds"] for row in json.loads(ask(mesh, node, "top", "--once", "--json"))["rows"]), SECONDS)
+            row["timeToFirstTokenSeconds"]
+            for row in json.loads(output_of(mesh, node, "top", "--once", "--json"))["rows"]), SECONDS)
     finally:
         stop.set()
         user.join()
@@ -167,14 +168,15 @@ def test_drain_waits_for_what_is_under_way(start_mesh):
     stream = mesh.client(alpha).chat.completions.create(
         model="solo", messages=[{"role": "user", "content": "Count."}], max_tokens=200, stream=True)
     next(iter(stream))
-    assert "1 request still in flight" in ask(mesh, beta, "drain", "--wait", "--timeout-seconds", "1", role="operator", code=1)
+    assert "1 request still in flight" in output_of(mesh, beta, "drain", "--wait", "--timeout-seconds", "1",
+                                                    role="operator", code=1)
     assert mesh.get("/mesh/drain", role="operator", node=beta).json() == {"draining": True, "inFlight": 1}
     rest = threading.Thread(target=lambda: [None for _ in stream])
     rest.start()
-    assert "no requests are in flight" in ask(mesh, beta, "drain", "--wait", role="operator")
+    assert "no requests are in flight" in output_of(mesh, beta, "drain", "--wait", role="operator")
     rest.join(SECONDS)
-    assert "accepts requests again" in ask(mesh, beta, "undrain", role="operator")
-    assert "role operator" in ask(mesh, beta, "drain", code=1)
+    assert "accepts requests again" in output_of(mesh, beta, "undrain", role="operator")
+    assert "role operator" in output_of(mesh, beta, "drain", code=1)
 
 
 # why
@@ -187,16 +189,16 @@ def test_why_tells_both_sites_parts(mesh: Mesh):
     mesh.receipt(answer, alpha)
     tokens = answer.json()["usage"]["completion_tokens"]
     for site in ("alpha", "beta"):
-        told = json.loads(ask(mesh, mesh.node(site), "why", request, "--json"))
+        told = json.loads(output_of(mesh, mesh.node(site), "why", request, "--json"))
         assert {part["node"] for part in told["parts"]} == {"alpha/a1", "beta/b1"}
         assert any(part["receipt"] for part in told["parts"])
         for part in told["parts"]:
             row, = part["accounts"]
             assert (row["entry"], row["server"], row["outputTokens"]) == ("alpha/a1", "beta/b1", tokens), part
-        text = ask(mesh, mesh.node(site), "why", request)
+        text = output_of(mesh, mesh.node(site), "why", request)
         assert "answered by beta" in text and re.search(r"^beta/b1 +alpha/a1 +beta/b1 ", text, re.M), text
     # A node that had no part in it knows whom to ask.
-    assert "X-Mesh-Entry" in ask(mesh, mesh.node("gamma"), "why", request, code=1)
+    assert "X-Mesh-Entry" in output_of(mesh, mesh.node("gamma"), "why", request, code=1)
 
 
 def test_why_says_what_cannot_be_had_any_more(start_mesh):
@@ -207,12 +209,12 @@ def test_why_says_what_cannot_be_had_any_more(start_mesh):
     mesh.kill(mesh.node("beta"))
     request = answer.headers["x-request-id"]
     missing = re.compile(r"^beta/b1: it (cannot be queried|is) ?", re.M)
-    text = wait_for("beta is missed", lambda: missing.search(told := ask(mesh, alpha, "why", request)) and told, SECONDS)
+    text = wait_for("beta is missed", lambda: missing.search(told := output_of(mesh, alpha, "why", request)) and told, SECONDS)
     assert "answered by beta" in text
 
 
 def test_a_route_is_drawn(mesh: Mesh):
-    text = ask(mesh, mesh.node("alpha"), "route", "pair", "--explain")
+    text = output_of(mesh, mesh.node("alpha"), "route", "pair", "--explain")
     assert re.search(r"^> +(beta/b1|gamma/g1|gamma/c1) +(0\.\d\d s|\d+ ms) ", text, re.M), text
 
 

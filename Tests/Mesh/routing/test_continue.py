@@ -128,7 +128,7 @@ def test_two_sites_die_one_after_another(fragile: Mesh):
 def test_with_the_sdk(fragile: Mesh):
     client = fragile.client(fragile.node("alpha"))
 
-    def ask(count: int | None):
+    def chunks_with_kill_after(count: int | None):
         answer = client.chat.completions.create(
             model="pair", messages=QUESTION, temperature=0, max_tokens=40, stream=True,
             stream_options={"include_usage": True}, extra_headers={"Mesh-Resume": "continue"})
@@ -139,7 +139,7 @@ def test_with_the_sdk(fragile: Mesh):
                 fragile.kill(fragile.node(answer.response.headers["x-mesh-site"]))
         return chunks
 
-    unbroken, broken = ask(None), ask(8)
+    unbroken, broken = chunks_with_kill_after(None), chunks_with_kill_after(8)
 
     def text(chunks: list) -> str:
         return "".join(chunk.choices[0].delta.content or "" for chunk in chunks if chunk.choices)

@@ -30,8 +30,8 @@ def running(tmp_path_factory: pytest.TempPathFactory, script: Script):
     with Mesh(write_topology("hedge.json5", folder, FIRST_PORT=first, SECOND_PORT=second), folder) as mesh:
         for site in SITES:
             for _ in range(MEASURED):
-                ask(mesh, True, site)
-                ask(mesh, False, site)
+                read_twin(mesh, True, site)
+                read_twin(mesh, False, site)
         yield mesh
 
 
@@ -41,12 +41,12 @@ def mesh(running: Mesh, script: Script) -> Mesh:
     wait_for("all slots are free", lambda: busy(running) == 0, FREED_SECONDS)
     script.play()
     for number in range(EARNED_BY):
-        ask(running, number % 2 == 0, SITES[number // 2 % 2])
+        read_twin(running, number % 2 == 0, SITES[number // 2 % 2])
     script.play()
     return running
 
 
-def ask(mesh: Mesh, is_stream: bool, site: str | None = None) -> Streamed | httpx.Response:
+def read_twin(mesh: Mesh, is_stream: bool, site: str | None = None) -> Streamed | httpx.Response:
     headers = {"Mesh-Site": site} if site else {}
     if is_stream:
         return stream(mesh, "twin", resume=False, headers=headers, stream_options={"include_usage": True})
@@ -88,7 +88,7 @@ def test_no_more_than_its_share(mesh: Mesh, script: Script):
     # Each is later than all before it, or it would not be late any more.
     for seconds in (0.3, 0.5, 0.7, 0.9, 1.1):
         script.play_each(("slow", seconds))
-        assert text_of(ask(mesh, True)) == TEXT
+        assert text_of(read_twin(mesh, True)) == TEXT
     wait_for("all are counted", lambda: (counts := hedged(mesh))[0] == counts[1], FREED_SECONDS)
     made, won = hedged(mesh)
     assert 1 <= made == won
@@ -100,7 +100,7 @@ def test_no_more_than_its_share(mesh: Mesh, script: Script):
 def test_the_second_answers_and_the_first_is_let_go(mesh: Mesh, script: Script, is_stream: bool):
     made, won = hedged(mesh)
     script.play_each(("mute", 0))
-    answer = ask(mesh, is_stream)
+    answer = read_twin(mesh, is_stream)
     assert text_of(answer) == TEXT
     assert "reason=hedged; tries=2" in answer.headers["x-mesh-route"]
     # The answer is whole before it is counted.
@@ -118,7 +118,7 @@ def test_the_second_answers_and_the_first_is_let_go(mesh: Mesh, script: Script, 
 def test_the_first_answers_after_all(mesh: Mesh, script: Script):
     made, won = hedged(mesh)
     script.play_each(("slow", 1), ("mute", 0))
-    answer = ask(mesh, True)
+    answer = read_twin(mesh, True)
     assert text_of(answer) == TEXT
     assert "reason=hedged" not in answer.headers["x-mesh-route"]
     assert hedged(mesh) == (made + 1, won)
@@ -128,14 +128,14 @@ def test_the_first_answers_after_all(mesh: Mesh, script: Script):
 
 def test_the_second_fails_and_the_first_goes_on(mesh: Mesh, script: Script):
     script.play_each(("slow", 1), ("empty", 0))
-    answer = ask(mesh, True)
+    answer = read_twin(mesh, True)
     assert text_of(answer) == TEXT
     assert steps(mesh, answer) == [("answered", False), ("failed", True)]
 
 
 def test_the_first_fails_and_the_second_goes_on(mesh: Mesh, script: Script):
     script.play_each(("late", 0.5), ("slow", 1))
-    answer = ask(mesh, True)
+    answer = read_twin(mesh, True)
     assert text_of(answer) == TEXT
     assert "reason=hedged; tries=2" in answer.headers["x-mesh-route"]
     assert steps(mesh, answer) == [("failed", False), ("answered", True)]
@@ -177,8 +177,8 @@ def test_it_is_off_by_default(start_mesh, script: Script):
     mesh = start_mesh("resume.json5", FIRST_PORT=first, SECOND_PORT=second)
     script.play()
     for number in range(EARNED_BY + 10):
-        assert ask(mesh, True, SITES[number % 2]).text == TEXT
+        assert read_twin(mesh, True, SITES[number % 2]).text == TEXT
     script.play(("slow", 0.5))
-    answer = ask(mesh, True)
+    answer = read_twin(mesh, True)
     assert answer.text == TEXT and "tries=1" in answer.headers["x-mesh-route"]
     assert hedged(mesh) == (0, 0) and len(script.bodies) == 1

@@ -23,10 +23,6 @@ def waiting_at(mesh: Mesh, site: str) -> float:
     return sum(float(line.rpartition(" ")[2]) for line in lines if line.startswith("meshnode_admission_waiting{"))
 
 
-def ask(mesh: Mesh, site: str | None, tokens: int) -> httpx.Response:
-    return mesh.chat(mesh.node("alpha"), "pair", headers={"Mesh-Site": site} if site else None, max_tokens=tokens)
-
-
 def test_a_site_that_came_up_meanwhile_is_tried(start_mesh):
     mesh = start_mesh("line.json5")
     beta, gamma = mesh.node("beta"), mesh.node("gamma")
@@ -45,15 +41,17 @@ def test_a_site_that_came_up_meanwhile_is_tried(start_mesh):
     wait_for("alpha sees beta gone", lambda: state_of_beta() in ("unreachable", "dead", "left"), SEEN_SECONDS)
     with concurrent.futures.ThreadPoolExecutor() as pool:
         # Longer than all of this takes: whoever comes behind it stands in line.
-        pool.submit(ask, mesh, "gamma", 500)
+        pool.submit(mesh.chat, "alpha", "pair", {"Mesh-Site": "gamma"}, max_tokens=500)
         wait_for("gamma's slot is taken", lambda: busy_slots(mesh) == 1, SEEN_SECONDS)
-        asked = pool.submit(ask, mesh, None, 3)
+        asked = pool.submit(mesh.chat, "alpha", "pair", max_tokens=3)
         wait_for("it stands in line at gamma", lambda: waiting_at(mesh, "gamma") == 1, SEEN_SECONDS)
         again = start_again(beta)
         try:
             # Until alpha has the new records, it may go by those from before the crash.
             wait_for("alpha has beta's new catalog", lambda: running_generation() > before, SEEN_SECONDS)
-            wait_for("beta serves alpha's users", lambda: ask(mesh, "beta", 1).status_code == 200, SEEN_SECONDS)
+            wait_for("beta serves alpha's users",
+                     lambda: mesh.chat("alpha", "pair", {"Mesh-Site": "beta"}, max_tokens=1).status_code == 200,
+                     SEEN_SECONDS)
             mesh.kill(gamma)
             answer = asked.result(SEEN_SECONDS)
             assert answer.status_code == 200, answer.text

@@ -18,9 +18,6 @@ class Variants:
         self.mesh, self.short, self.long = mesh, short, long
         self.entry = mesh.node("alpha")
 
-    def ask(self, marker: str, **fields: object) -> httpx.Response:
-        return self.mesh.chat(self.entry, "chat", prompt_cache_key=marker, **fields)
-
     def embed(self, **headers: str) -> httpx.Response:
         return self.mesh.post(
             self.entry, "/v1/embeddings", headers=headers, json={"model": "vectors", "input": "one"})
@@ -41,18 +38,19 @@ def variants(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Variants]:
 @pytest.mark.parametrize("stream", [False, True])
 def test_a_prompt_that_a_server_refuses_goes_once_to_a_longer_variant(variants: Variants, stream: bool):
     """A node's estimate of the prompt is short: only the server counts its tokens."""
-    answers = [variants.ask(f"long {number}", stub_prompt_tokens=20_000, stream=stream) for number in range(12)]
+    answers = [variants.mesh.chat("alpha", "chat", prompt_cache_key=f"long {number}", stub_prompt_tokens=20_000,
+                                  stream=stream) for number in range(12)]
     assert [answer.status_code for answer in answers] == [200] * 12
     assert {answer.headers["x-mesh-site"] for answer in answers} == {"gamma"}
     assert len(variants.short.requests) == len(variants.long.requests) == 12
     assert all("reason=failover; tries=2" in answer.headers["x-mesh-route"] for answer in answers)
     # It says nothing against the shorter one.
-    assert variants.ask("short").headers["x-mesh-site"] == "beta"
+    assert variants.mesh.chat("alpha", "chat", prompt_cache_key="short").headers["x-mesh-site"] == "beta"
 
 
 def test_what_fits_nowhere_is_told_by_the_server(variants: Variants):
     for number in range(6):
-        answer = variants.ask(f"huge {number}", stub_prompt_tokens=100_000)
+        answer = variants.mesh.chat("alpha", "chat", prompt_cache_key=f"huge {number}", stub_prompt_tokens=100_000)
         assert answer.status_code == 400 and answer.json()["error"]["code"] == "context_length_exceeded"
         assert "maximum context length is" in answer.json()["error"]["message"]
         assert f"is {variants.long.context} tokens" in answer.json()["error"]["message"]

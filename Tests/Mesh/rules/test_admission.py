@@ -40,18 +40,14 @@ class Line:
     def waiting(self, site: str, model: str = CHAT_MODEL) -> int:
         return int(self.metric(site, "waiting", model))
 
-    def ask(self, marker: str, entry: str = "gamma", model: str = CHAT_MODEL, role: str = "user", headers: dict | None = None,
-            **fields: object) -> httpx.Response:
-        body = {"model": model, "messages": [{"role": "user", "content": marker}], "max_tokens": 8, **fields}
-        return self.mesh.post(self.mesh.node(entry), "/v1/chat/completions", role=role, headers=headers, json=body)
-
-    def queue(self, marker: str, at: str = "gamma", **more: object) -> concurrent.futures.Future:
+    def queue(self, marker: str, at: str = "gamma", entry: str = "gamma", model: str = CHAT_MODEL,
+              **more: object) -> concurrent.futures.Future:
         """A request that is in line at a site when this returns."""
-        model = str(more.get("model", CHAT_MODEL)).partition("@")[0]
-        before = self.waiting(at, model)
-        future = self.pool.submit(self.ask, marker, **more)
+        name = model.partition("@")[0]
+        before = self.waiting(at, name)
+        future = self.pool.submit(self.mesh.chat, entry, model, text=marker, **more)
         self.begun.append(future)
-        wait_for(f"{marker} waits at {at}", lambda: future.done() or self.waiting(at, model) == before + 1, SEEN_SECONDS)
+        wait_for(f"{marker} waits at {at}", lambda: future.done() or self.waiting(at, name) == before + 1, SEEN_SECONDS)
         assert not future.done(), future.result().text
         return future
 
@@ -68,7 +64,7 @@ class Line:
 
     def taken(self, site: str, seconds: float, model: str = CHAT_MODEL) -> None:
         """Lets a site measure how long a slot is taken."""
-        answer = self.ask("measured", entry="gamma", model=f"{model}@{site}", stub_pause_seconds=seconds)
+        answer = self.mesh.chat("gamma", f"{model}@{site}", text="measured", stub_pause_seconds=seconds)
         assert answer.status_code == 200, answer.text
 
     def order(self) -> list[str]:
@@ -107,7 +103,7 @@ def line(running: tuple[Mesh, Stub, Stub]) -> Iterator[Line]:
 
 @pytest.mark.parametrize("fields", [{}, {"stream": True}], ids=["whole", "streamed"])
 def test_a_client_that_comes_again_at_once_finds_the_slot_free(line: Line, fields: dict):
-    places = [line.ask("again", model="again", **fields).headers["x-mesh-route"] for _ in range(50)]
+    places = [line.mesh.chat("gamma", "again", text="again", **fields).headers["x-mesh-route"] for _ in range(50)]
     assert {place.partition(";")[0] for place in places} == {"reason=home"}
 
 
@@ -163,7 +159,7 @@ def test_the_line_is_bounded(line: Line):
     for number in range(8):
         line.queue(f"in-{number}", entry=("alpha", "gamma")[number % 2])
     for entry in ("alpha", "gamma"):
-        answer = line.ask("over", entry=entry)
+        answer = line.mesh.chat(entry, CHAT_MODEL, text="over")
         assert answer.status_code == 503, answer.text
         assert answer.json()["error"]["code"] == "mesh_overloaded"
         assert 1 <= int(answer.headers["retry-after"]) <= 120
@@ -179,7 +175,7 @@ def test_a_deadline_that_the_line_cannot_keep_is_refused_at_once(line: Line, ent
     model = f"slow-{entry}"
     line.taken("gamma", 5, model)
     release = line.hold(line.gamma, model)
-    answer = line.ask("late", entry=entry, model=model, headers={"Mesh-Deadline": "4"})
+    answer = line.mesh.chat(entry, model, text="late", headers={"Mesh-Deadline": "4"})
     # The slot is still taken, and its deadline has not passed: that would be 504.
     assert answer.status_code == 503, answer.text
     assert line.gamma.running == 1 and line.waiting("gamma", model) == 0
@@ -192,7 +188,7 @@ def test_a_deadline_that_the_line_cannot_keep_is_refused_at_once(line: Line, ent
 def test_the_deadline_ends_the_wait_in_line(line: Line):
     """Nothing is known of how long a slot is taken: the request waits, as long as its entry does."""
     release = line.hold(line.gamma, "timed")
-    timed = line.pool.submit(line.ask, "timed", entry="alpha", model="timed", headers={"Mesh-Deadline": "3"})
+    timed = line.pool.submit(line.mesh.chat, "alpha", "timed", text="timed", headers={"Mesh-Deadline": "3"})
     wait_for("it waits", lambda: line.waiting("gamma", "timed") == 1, SEEN_SECONDS)
     wait_for("it waits no longer", lambda: line.waiting("gamma", "timed") == 0, SEEN_SECONDS)
     answer = timed.result(SEEN_SECONDS)
@@ -327,11 +323,11 @@ def test_a_large_body_goes_elsewhere_unsent_where_the_gate_refuses(line: Line):
 
     # It was full in the test before: where all are thought full, the request would stand in line at one.
     # Gossip says nothing of a load that was brief, so it need not correct what a response has reported.
-    assert line.ask("fresh", entry="alpha", model=f"{EVERYWHERE}@delta").status_code == 200
+    assert line.mesh.chat("alpha", f"{EVERYWHERE}@delta", text="fresh").status_code == 200
     line.delta.requests.clear()
     wait_for("alpha knows that delta is free", is_free, SEEN_SECONDS)
     for number in range(3):
-        answer = line.ask(f"big-{number}", entry="alpha", model=EVERYWHERE, stub_filler="x" * 200_000)
+        answer = line.mesh.chat("alpha", EVERYWHERE, text=f"big-{number}", stub_filler="x" * 200_000)
         assert answer.status_code == 200, answer.text
         assert answer.headers["x-mesh-site"] == "delta"
     assert all(len(request["body"]) > 200_000 for request in line.delta.requests)

@@ -45,35 +45,34 @@ def world(tmp_path_factory):
             {"site": "strict", "models": models, "access": terms}]}))
         mesh = stack.enter_context(Mesh(folder / "sites.json5", folder))
 
-        def ask(token, model, entry="lab", server="open"):
-            headers = {"Authorization": f"Bearer {token}", "Mesh-Site": server}
-            return mesh.chat(mesh.node(entry), model, headers).status_code
+        def status(token, model, entry="lab", server="open"):
+            return mesh.chat(entry, model, {"Mesh-Site": server}, token=token).status_code
 
         def account(subject, name=None):
             return own.token(sub=subject, login=name or subject)
 
-        assert ask(account("alice"), "alice") == 200
-        yield types.SimpleNamespace(mesh=mesh, own=own, shared=shared, social=social, ask=ask, account=account)
+        assert status(account("alice"), "alice") == 200
+        yield types.SimpleNamespace(mesh=mesh, own=own, shared=shared, social=social, status=status, account=account)
 
 
 @pytest.mark.parametrize("name", ["alice@lab.example", "Alice", "alice"])
 def test_a_second_account_does_not_get_a_name(world, name):
     second = world.account(f"second {name}", name)
-    assert [world.ask(second, model) for model in ("alice", "anyone")] == [403, 200]
+    assert [world.status(second, model) for model in ("alice", "anyone")] == [403, 200]
 
 
 def test_letter_case_makes_no_second_person(world):
-    assert world.ask(world.account("alice", "ALICE@Lab.example"), "alice") == 200
+    assert world.status(world.account("alice", "ALICE@Lab.example"), "alice") == 200
     headers = {"Authorization": f"Bearer {world.account('alice', 'ALICE')}"}
     assert "ALICE" not in httpx.get(f"{world.mesh.node('lab').api}/v1/whoami", headers=headers).text
-    assert world.ask(world.shared.token(sub="bob", email="Bob@anl.example"), "bob", "guest") == 200
+    assert world.status(world.shared.token(sub="bob", email="Bob@anl.example"), "bob", "guest") == 200
 
 
 def test_an_address_at_a_provider_for_all_gives_no_institution(world):
     token = world.social.token(sub="9@social.example", email="bob@anl.example")
-    assert [world.ask(token, model) for model in ("bob", "anl", "anyone")] == [403, 403, 200]
-    assert world.ask(world.social.token(sub="10", email="bob@elsewhere.example"), "anyone") == 403
-    assert world.ask(world.social.token(sub="11", eppn="eve@anl.example"), "anl") == 200
+    assert [world.status(token, model) for model in ("bob", "anl", "anyone")] == [403, 403, 200]
+    assert world.status(world.social.token(sub="10", email="bob@elsewhere.example"), "anyone") == 403
+    assert world.status(world.social.token(sub="11", eppn="eve@anl.example"), "anl") == 200
     for site, scope in (("lab", "entered"), ("open", "served")):
         def institutions(site=site, scope=scope):
             rows = world.mesh.get(f"/mesh/usage?by=user,institution&scope={scope}", node=world.mesh.node(site)).json()
@@ -84,29 +83,30 @@ def test_an_address_at_a_provider_for_all_gives_no_institution(world):
 
 def test_a_serving_site_says_which_providers_speak_for_a_domain(world):
     token = world.shared.token(sub="mallory", email="mallory@anl.example")
-    assert [world.ask(token, "anl", "guest", server) for server in ("open", "strict")] == [200, 403]
-    assert world.ask(token, "anyone", "guest", "strict") == 200
+    assert [world.status(token, "anl", "guest", server) for server in ("open", "strict")] == [200, 403]
+    assert world.status(token, "anyone", "guest", "strict") == 200
 
 
 def test_a_subject_counts_only_from_a_site_that_is_accepted_for_its_issuer(world):
-    assert [world.ask(world.account("alice"), "subject", server=server) for server in ("strict", "open")] == [200, 403]
+    statuses = [world.status(world.account("alice"), "subject", server=server) for server in ("strict", "open")]
+    assert statuses == [200, 403]
     forged = world.own.token(sub="alice", email="x@guest.example")
-    assert world.ask(forged, "subject", "guest", "strict") == 403
+    assert world.status(forged, "subject", "guest", "strict") == 403
 
 
 @pytest.mark.parametrize("server", ["open", "strict"])
 def test_a_subject_of_a_shared_issuer_counts_with_its_domain(world, server):
     real, forged = (world.shared.token(sub="1", email=f"ada@{domain}.example") for domain in ("uni", "college"))
-    assert [world.ask(real, model, server=server) for model in ("with-domain", "shared-subject")] == [200, 403]
-    assert [world.ask(forged, model, "guest", server) for model in ("with-domain", "shared-subject")] == [403, 403]
+    assert [world.status(real, model, server=server) for model in ("with-domain", "shared-subject")] == [200, 403]
+    assert [world.status(forged, model, "guest", server) for model in ("with-domain", "shared-subject")] == [403, 403]
 
 
 @pytest.mark.parametrize("site", ["lab", "open"])
 def test_a_block_stays_with_the_person(world, site):
-    assert world.ask(world.account(site, f"before-{site}"), "anyone") == 200
+    assert world.status(world.account(site, f"before-{site}"), "anyone") == 200
     block = {"kind": "user", "subject": f"before-{site}@lab.example", "reason": "a test"}
     assert world.mesh.post(world.mesh.node(site), "/mesh/blocks", "operator", json=block).is_success
-    assert world.ask(world.account(site, f"after-{site}"), "anyone") == 403
+    assert world.status(world.account(site, f"after-{site}"), "anyone") == 403
 
 
 def test_an_operator_sees_which_providers_count(world):

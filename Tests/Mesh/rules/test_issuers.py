@@ -6,7 +6,6 @@ import pathlib
 import re
 from collections.abc import Iterator
 
-import httpx
 import pytest
 
 from testkit.inference.stub import Stub
@@ -24,9 +23,6 @@ class Sites:
     mesh: Mesh
     north: IssuerStub
     south: IssuerStub
-
-    def chat(self, token: str, model: str = "open") -> httpx.Response:
-        return self.mesh.chat(self.mesh.node("entry"), model, headers={"Authorization": f"Bearer {token}"})
 
 
 def write_secret(path: pathlib.Path) -> str:
@@ -83,29 +79,31 @@ def sites(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Sites]:
 ])
 def test_tokens(sites: Sites, changes: dict, status: int, words: str):
     token = sites.north.token(**changes)
-    answer = sites.chat(token)
+    answer = sites.mesh.chat("entry", "open", token=token)
     assert answer.status_code == status and words in answer.text, answer.text
     assert token not in answer.text + sites.mesh.log_text()
 
 
 def test_no_issuer_speaks_for_another(sites: Sites):
     north, south = sites.north, sites.south
-    assert sites.chat(south.token(iss=north.url, email="ada@north.example")).status_code == 401
-    assert sites.chat(south.token(email="ada@anywhere.example")).status_code == 200
+    misissued = south.token(iss=north.url, email="ada@north.example")
+    assert sites.mesh.chat("entry", "open", token=misissued).status_code == 401
+    assert sites.mesh.chat("entry", "open", token=south.token(email="ada@anywhere.example")).status_code == 200
     for name in ["ada@north.example", "ada@globusid.org", f"{UUID}@clients.auth.globus.org", "user@entry"]:
-        assert "may not vouch" in sites.chat(south.token(email=name)).text
-    assert sites.chat(north.token(sub="7"), "named").status_code == 200
+        assert "may not vouch" in sites.mesh.chat("entry", "open", token=south.token(email=name)).text
+    assert sites.mesh.chat("entry", "named", token=north.token(sub="7")).status_code == 200
     for subject in ["7", f"{north.url}#7", UUID, "static:user"]:
-        assert sites.chat(south.token(sub=subject), "named").status_code == 403
+        assert sites.mesh.chat("entry", "named", token=south.token(sub=subject)).status_code == 403
     token = south.token(groups=["Zürich staff", f"{north.url}#Zürich staff", UUID], eduperson_assurance=[UUID])
-    assert [sites.chat(token, model).status_code for model in ("open", "group", "policy")] == [200, 403, 403]
+    answers = [sites.mesh.chat("entry", model, token=token) for model in ("open", "group", "policy")]
+    assert [answer.status_code for answer in answers] == [200, 403, 403]
 
 
 @pytest.mark.parametrize("claims", [
     {"groups": ["Zürich staff"]}, {"eduperson_entitlement": "Zürich staff"},
     {"isMemberOf": [{"name": "Zürich staff"}]}])
 def test_groups(sites: Sites, claims: dict):
-    assert sites.chat(sites.north.token(**claims), "group").status_code == 200
+    assert sites.mesh.chat("entry", "group", token=sites.north.token(**claims)).status_code == 200
 
 
 def test_an_opaque_token_is_shown_to_its_issuer_alone(sites: Sites):
@@ -115,10 +113,12 @@ def test_an_opaque_token_is_shown_to_its_issuer_alone(sites: Sites):
             "isMemberOf": ["Zürich staff", *(f"{number:0200}" for number in range(300))]}
     sites.north.opaque = {"abc": (reply, user), "refresh": ({**reply, "token_type": "refresh_token"}, user),
                           "swapped": ({**reply, "sub": "2"}, user)}
-    assert "NAME~TOKEN" in sites.chat("abc").text and sites.chat("west~abc").status_code == 401
-    assert [sites.chat("north~abc", "group").status_code for _ in range(3)] == [200] * 3
+    assert "NAME~TOKEN" in sites.mesh.chat("entry", "open", token="abc").text
+    assert sites.mesh.chat("entry", "open", token="west~abc").status_code == 401
+    assert [sites.mesh.chat("entry", "group", token="north~abc").status_code for _ in range(3)] == [200] * 3
     assert [issuer.requests.count("/introspect") for issuer in (sites.north, sites.south)] == [1, 0]
-    assert [sites.chat(f"north~{token}").status_code for token in ("refresh", "swapped", "x")] == [401, 403, 401]
+    answers = [sites.mesh.chat("entry", "open", token=f"north~{token}") for token in ("refresh", "swapped", "x")]
+    assert [answer.status_code for answer in answers] == [401, 403, 401]
 
 
 def test_a_name_does_not_make_the_user(sites: Sites):
@@ -130,7 +130,8 @@ def test_a_name_does_not_make_the_user(sites: Sites):
             for token in (namesake, renamed)] == [0, 1]
     block = {"kind": "user", "subject": f"{sites.north.url}#20", "reason": "a test"}
     assert mesh.post(entry, "/mesh/blocks", "operator", json=block).is_success
-    assert [sites.chat(token).status_code for token in (first, renamed, key["key"], namesake)] == [403, 403, 403, 200]
+    answers = [sites.mesh.chat("entry", "open", token=token) for token in (first, renamed, key["key"], namesake)]
+    assert [answer.status_code for answer in answers] == [403, 403, 403, 200]
 
 
 def test_a_name_does_not_make_an_operator(tmp_path: pathlib.Path, stub: Stub):

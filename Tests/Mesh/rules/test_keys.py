@@ -28,20 +28,14 @@ def make(mesh: Mesh, site: str = "alpha", role: str = "user", **limits: object) 
     return answer.json()
 
 
-def chat(mesh: Mesh, key: str, model: str = "open", site: str = "alpha", tokens: int = 8) -> httpx.Response:
-    return httpx.post(
-        f"{mesh.node(site).api}/v1/chat/completions", headers={"Authorization": f"Bearer {key}"}, timeout=30,
-        json={"model": model, "messages": [{"role": "user", "content": "Hello."}], "max_tokens": tokens})
-
-
 def test_a_key_is_made_used_listed_and_revoked(guarded: Mesh):
     alpha = guarded.node("alpha")
     made = make(guarded)
     assert made["key"].startswith(f"mk_alpha_{made['id']}_")
-    assert chat(guarded, made["key"]).status_code == 200
+    assert guarded.chat("alpha", "open", token=made["key"]).status_code == 200
     # At another site, with the owner's rights there.
-    assert chat(guarded, made["key"], "site-only").status_code == 200
-    assert chat(guarded, made["key"], "guarded").status_code == 403
+    assert guarded.chat("alpha", "site-only", token=made["key"]).status_code == 200
+    assert guarded.chat("alpha", "guarded", token=made["key"]).status_code == 403
     listed = guarded.get("/v1/keys", role="user", node=alpha)
     entry = next(entry for entry in listed.json()["data"] if entry["id"] == made["id"])
     assert entry["name"] == "laptop" and entry["lastUsedAt"] is not None
@@ -50,7 +44,7 @@ def test_a_key_is_made_used_listed_and_revoked(guarded: Mesh):
     assert lasts == datetime.timedelta(days=7), "no longer than the configuration allows"
     gone = httpx.delete(f"{alpha.api}/v1/keys/{made['id']}", headers=guarded.headers("user"))
     assert gone.status_code == 200 and gone.json()["deleted"]
-    refused = chat(guarded, made["key"])
+    refused = guarded.chat("alpha", "open", token=made["key"])
     assert refused.status_code == 401 and error(refused)["code"] == "invalid_key"
 
 
@@ -73,15 +67,15 @@ def test_the_secret_is_kept_nowhere(guarded: Mesh):
     ({"tokensPerDay": 4}, "insufficient_quota", 429),
 ])
 def test_limits(guarded: Mesh, limits: dict, code: str, status: int):
-    refused = chat(guarded, make(guarded, **limits)["key"])
+    refused = guarded.chat("alpha", "open", token=make(guarded, **limits)["key"])
     assert (refused.status_code, error(refused)["code"]) == (status, code)
 
 
 def test_limits_leave_what_they_allow(guarded: Mesh):
     made = make(guarded, models=["away"], networks=["127.0.0.0/8"], tokensPerDay=60)
     key = made["key"]
-    assert chat(guarded, key, "away", tokens=40).status_code == 200
-    refused = chat(guarded, key, "away", tokens=40)
+    assert guarded.chat("alpha", "away", token=key, max_tokens=40).status_code == 200
+    refused = guarded.chat("alpha", "away", token=key, max_tokens=40)
     assert refused.status_code == 429, "the share of the day is spent"
     assert 0 < int(refused.headers["retry-after"]) <= 86_400
     keys = guarded.get("/v1/keys", role="user", node=guarded.node("alpha")).json()["data"]
@@ -91,7 +85,7 @@ def test_limits_leave_what_they_allow(guarded: Mesh):
 
 
 def test_a_key_is_good_at_its_own_site_alone(guarded: Mesh):
-    refused = chat(guarded, make(guarded)["key"], site="beta")
+    refused = guarded.chat("beta", "open", token=make(guarded)["key"])
     assert refused.status_code == 401
     assert error(refused)["code"] == "key_of_other_site" and "alpha" in error(refused)["message"]
 
@@ -115,7 +109,7 @@ def test_operators_see_and_revoke_all(guarded: Mesh):
     foreign = httpx.delete(f"{alpha.api}/v1/keys/{made['id']}", headers=guarded.headers("viewer"))
     assert foreign.status_code == 404, "another's key is none"
     assert httpx.delete(f"{alpha.api}/v1/keys/{made['id']}", headers=guarded.headers("operator")).status_code == 200
-    assert chat(guarded, made["key"]).status_code == 401
+    assert guarded.chat("alpha", "open", token=made["key"]).status_code == 401
 
 
 @pytest.mark.parametrize("body, parameter", [

@@ -12,6 +12,7 @@ import pytest
 from rules.test_access import error
 from rules.test_quotas import is_counted_by_all
 
+from testkit.clients.chat import chat
 from testkit.inference.stub import Handler, Stub
 from testkit.processes import wait_for
 from testkit.rigs.harness import REQUEST_SECONDS, Mesh, write_topology
@@ -122,23 +123,18 @@ def test_what_it_really_took_is_counted(limited: Mesh):
     alpha = limited.node("alpha")
     made = limited.post(alpha, "/v1/keys", json={"name": "k", "tokensPerDay": 100_000}).json()
 
-    def ask(seconds: float = REQUEST_SECONDS, **fields: object) -> httpx.Response:
-        body = {"model": "stub-chat", "messages": MESSAGES, "max_tokens": 500, **fields}
-        return httpx.post(f"{alpha.api}/v1/chat/completions", headers={"Authorization": f"Bearer {made['key']}"}, json=body,
-                          timeout=seconds)
-
     def used() -> int:
         keys = limited.get("/v1/keys", role="user", node=alpha).json()["data"]
         return next(key["tokensToday"] for key in keys if key["id"] == made["id"])
 
-    stream = ask(stream=True)
+    stream = chat(alpha.api, made["key"], "stub-chat", max_tokens=500, stream=True)
     assert stream.status_code == 200 and "prompt_tokens" not in stream.text
     assert stream.headers["x-other"] == "kept" and int(stream.headers["x-ratelimit-remaining-tokens"]) > 99_000
     wait_for("the server's own count", lambda: used() == 8, REQUEST_SECONDS)
-    assert ask(stub_status=400).status_code == 400
+    assert chat(alpha.api, made["key"], "stub-chat", max_tokens=500, stub_status=400).status_code == 400
     wait_for("nothing counted for it", lambda: used() == 8, REQUEST_SECONDS)
     with pytest.raises(httpx.ReadTimeout):
-        ask(seconds=0.2, stub_pause_seconds=20)
+        chat(alpha.api, made["key"], "stub-chat", max_tokens=500, seconds=0.2, stub_pause_seconds=20)
     wait_for("the prompt counted", lambda: 8 < used() < 100, REQUEST_SECONDS)
 
 
@@ -223,11 +219,7 @@ def test_a_keys_project_is_its_owners(limited: Mesh):
     assert limited.post(alpha, "/v1/keys", json={"name": "k", "project": "climate\n"}).status_code == 400
     key = limited.post(alpha, "/v1/keys", json={"name": "k", "project": "climate"}).json()["key"]
 
-    def ask(**fields: str) -> httpx.Response:
-        return httpx.post(f"{alpha.api}/v1/chat/completions", headers={"Authorization": f"Bearer {key}", **fields},
-                          json={"model": "away", "messages": MESSAGES, "max_tokens": 2}, timeout=REQUEST_SECONDS)
-
-    assert ask().status_code == 429, "the key's project is used where the request names none"
-    other = ask(**{"OpenAI-Project": "general"})
+    assert chat(alpha.api, key, "away", max_tokens=2).status_code == 429, "the key's project is used where the request names none"
+    other = chat(alpha.api, key, "away", headers={"OpenAI-Project": "general"}, max_tokens=2)
     assert (other.status_code, error(other)["code"]) == (403, "project_not_allowed")
     assert "restricted to the project climate" in error(other)["message"]

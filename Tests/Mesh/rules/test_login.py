@@ -31,26 +31,20 @@ def bearer(name: str) -> dict:
     return {"Authorization": f"Bearer token-of-{name}"}
 
 
-def chat(mesh: Mesh, token: str, model: str, site: str = "alpha") -> httpx.Response:
-    return httpx.post(
-        f"{mesh.node(site).api}/v1/chat/completions", headers={"Authorization": f"Bearer {token}"}, timeout=30,
-        json={"model": model, "messages": [{"role": "user", "content": "Hello."}], "max_tokens": 8})
-
-
 def test_members_of_the_group_are_served_at_the_other_site(login: Mesh):
-    served = chat(login, "token-of-alice@anl.gov", "guarded")
+    served = login.chat("alpha", "guarded", token="token-of-alice@anl.gov")
     assert served.status_code == 200, served.text
     assert served.headers["x-mesh-site"] == "beta"
-    assert chat(login, "beta-token-of-alice@anl.gov", "guarded", "beta").status_code == 200
+    assert login.chat("beta", "guarded", token="beta-token-of-alice@anl.gov").status_code == 200
     # The token itself never left the node that it came to.
     assert "token-of-alice" not in login.log_text()
 
 
 def test_a_pending_membership_is_none(login: Mesh):
-    refused = chat(login, "token-of-bob@anl.gov", "guarded")
+    refused = login.chat("alpha", "guarded", token="token-of-bob@anl.gov")
     assert refused.status_code == 403
     assert "model guarded at beta" in error(refused)["message"]
-    assert chat(login, "token-of-bob@anl.gov", "open").status_code == 200
+    assert login.chat("alpha", "open", token="token-of-bob@anl.gov").status_code == 200
     listed = httpx.get(f"{login.node('alpha').api}/v1/models", headers=bearer("bob@anl.gov")).json()["data"]
     assert [entry["id"] for entry in listed] == ["open"]
 
@@ -61,7 +55,7 @@ def test_the_federations_rule(login: Mesh):
         assert refused.status_code == 403
         assert "identity provider rule of the federation tests" in error(refused)["message"]
         assert "anl.gov" not in refused.text
-    assert chat(login, "token-of-eve@elsewhere.org", "open").status_code == 403
+    assert login.chat("alpha", "open", token="token-of-eve@elsewhere.org").status_code == 403
 
 
 @pytest.mark.parametrize("name, status", [("carol@anl.gov", 200), ("alice@anl.gov", 403)])
@@ -71,7 +65,7 @@ def test_roles_come_from_rules(login: Mesh, name: str, status: int):
 
 def test_a_token_for_another_node_is_told_what_is_wanted(login: Mesh):
     alpha = login.node("alpha")
-    refused = chat(login, "beta-token-of-alice@anl.gov", "open")
+    refused = login.chat("alpha", "open", token="beta-token-of-alice@anl.gov")
     assert refused.status_code == 401
     assert scope(ALPHA) in error(refused)["message"]
     challenge = refused.headers["www-authenticate"]
@@ -90,8 +84,8 @@ def test_what_a_client_must_know_is_said_openly(login: Mesh):
 
 
 def test_static_tokens_go_on(login: Mesh):
-    assert chat(login, login.tokens["user"], "open").status_code == 200
-    refused = chat(login, login.tokens["user"], "guarded")
+    assert login.chat("alpha", "open", token=login.tokens["user"]).status_code == 200
+    refused = login.chat("alpha", "guarded", token=login.tokens["user"])
     assert refused.status_code == 403, "a static token is in no group"
 
 
@@ -103,7 +97,7 @@ def test_a_key_has_its_owners_rights_and_the_logins_end(login: Mesh):
     made = make_key(login, "alice@anl.gov")
     assert made.status_code == 201, made.text
     key = made.json()
-    assert chat(login, key["key"], "guarded").status_code == 200
+    assert login.chat("alpha", "guarded", token=key["key"]).status_code == 200
     # The emulation's users logged in a minute ago: 30 days from then, not 90 from now.
     lasts = datetime.datetime.fromisoformat(key["expiresAt"]) - datetime.datetime.fromisoformat(key["createdAt"])
     assert datetime.timedelta(days=29) < lasts < datetime.timedelta(days=30)
@@ -281,4 +275,4 @@ def test_a_token_revoked_in_mid_stream(tmp_path: pathlib.Path):
                 assert [line for line in lines if line][-1] == "data: [DONE]"
             # Another node's first question about a token that is dead.
             fault(globus, revokeToken="beta-token-of-alice@anl.gov")
-            assert chat(mesh, "beta-token-of-alice@anl.gov", "open", "beta").status_code == 401
+            assert mesh.chat("beta", "open", token="beta-token-of-alice@anl.gov").status_code == 401

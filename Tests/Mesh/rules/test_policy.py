@@ -20,15 +20,13 @@ def ruled(tmp_path_factory: pytest.TempPathFactory):
         yield running
 
 
-def ask(mesh: Mesh, site: str, model: str, classes: str | None = None, role: str = "user") -> httpx.Response:
-    return mesh.post(
-        mesh.node(site), "/v1/chat/completions", role=role, headers={"Mesh-Data-Class": classes} if classes is not None else {},
-        json={"model": model, "messages": [{"role": "user", "content": "Hello."}], "max_tokens": 4})
+def labelled(classes: str | None) -> dict[str, str]:
+    return {"Mesh-Data-Class": classes} if classes is not None else {}
 
 
 def places(mesh: Mesh, site: str, model: str, classes: str | None = None, role: str = "user", times: int = 12) -> set[str]:
     """Where requests ran."""
-    answers = [ask(mesh, site, model, classes, role) for _ in range(times)]
+    answers = [mesh.chat(site, model, labelled(classes), role=role) for _ in range(times)]
     assert {answer.status_code for answer in answers} == {200}, [answer.text for answer in answers]
     return {answer.headers["x-mesh-site"] for answer in answers}
 
@@ -42,13 +40,13 @@ def test_labelled_data_runs_where_it_is_accepted(ruled: Mesh):
 
 def test_labelled_data_runs_nowhere_else(ruled: Mesh):
     # Both sites that have it accept it, but gamma's users would have to send it there.
-    refused = ask(ruled, "gamma", "clinic", "phi")
+    refused = ruled.chat("gamma", "clinic", labelled("phi"))
     assert refused.status_code == 403 and error(refused)["code"] == "data_policy_refused"
     assert "goes to another site" in error(refused)["message"] and "phi" in error(refused)["message"]
     # Two labels: each must be accepted.
-    assert ask(ruled, "alpha", "clinic", "phi, export-controlled").status_code == 403
-    assert ask(ruled, "beta", "far", "public").status_code == 400
-    refused = ask(ruled, "alpha", "far", "public")
+    assert ruled.chat("alpha", "clinic", labelled("phi, export-controlled")).status_code == 403
+    assert ruled.chat("beta", "far", labelled("public")).status_code == 400
+    refused = ruled.chat("alpha", "far", labelled("public"))
     assert refused.status_code == 403 and "does not accept" in error(refused)["message"]
 
 
@@ -57,21 +55,21 @@ def test_labelled_data_runs_nowhere_else(ruled: Mesh):
     (", ".join(f"c{number}" for number in range(9)), "invalid_data_class"), ("PHI", "unknown_data_class"),
 ])
 def test_a_label_that_is_not_known_is_an_error(ruled: Mesh, value: str, code: str):
-    refused = ask(ruled, "alpha", "clinic", value)
+    refused = ruled.chat("alpha", "clinic", labelled(value))
     assert (refused.status_code, error(refused)["code"]) == (400, code)
     if code == "unknown_data_class":
         assert "export-controlled, phi, public" in error(refused)["message"]
 
 
 def test_residency_holds_for_whom_it_names(ruled: Mesh):
-    assert ask(ruled, "alpha", "away", role="user").headers["x-mesh-site"] == "gamma"
-    refused = ask(ruled, "alpha", "away", role="viewer")
+    assert ruled.chat("alpha", "away", role="user").headers["x-mesh-site"] == "gamma"
+    refused = ruled.chat("alpha", "away", role="viewer")
     assert refused.status_code == 403 and error(refused)["code"] == "data_policy_refused"
     assert "alpha, beta only" in error(refused)["message"]
     # Where the same prompt was answered before, if that is near.
     assert places(ruled, "alpha", "shared", role="viewer") <= {"alpha", "beta"}
     # It is the entry's rule: at beta it does not hold.
-    assert ask(ruled, "beta", "away", role="viewer").headers["x-mesh-site"] == "gamma"
+    assert ruled.chat("beta", "away", role="viewer").headers["x-mesh-site"] == "gamma"
     listed = {entry["id"]: [place["site"] for place in entry["sites"]]
               for entry in ruled.get("/v1/models", role="viewer").json()["data"]}
     assert "away" not in listed and listed["shared"] == ["alpha", "beta"]
@@ -79,13 +77,13 @@ def test_residency_holds_for_whom_it_names(ruled: Mesh):
 
 def test_some_users_data_has_a_label_that_they_did_not_send(ruled: Mesh):
     assert places(ruled, "alpha", "shared", role="operator") == {"beta"}
-    assert ask(ruled, "alpha", "home", role="operator").status_code == 403
+    assert ruled.chat("alpha", "home", role="operator").status_code == 403
 
 
 def test_a_model_of_high_assurance_is_had_at_its_own_node_alone(ruled: Mesh):
     beta = ruled.node("beta")
-    assert ask(ruled, "beta", "high").status_code == 200
-    refused = ask(ruled, "alpha", "high")
+    assert ruled.chat("beta", "high").status_code == 200
+    refused = ruled.chat("alpha", "high")
     assert (refused.status_code, error(refused)["code"]) == (403, "identity_high_assurance")
     assert beta.api in error(refused)["message"]
     listed = [entry["id"] for entry in ruled.get("/v1/models", role="user").json()["data"]]
@@ -149,14 +147,14 @@ def test_the_told_and_the_done_are_the_same(ruled: Mesh):
                 told = ruled.get(query, role="user", node=ruled.node(site)).json()
                 may = {place["site"] for place in told["sites"] if place["allowed"]}
                 for _ in range(3):
-                    answer = ask(ruled, site, model, classes)
+                    answer = ruled.chat(site, model, labelled(classes))
                     assert (answer.status_code == 200) == bool(may), (site, model, classes, told, answer.text)
                     if may:
                         assert answer.headers["x-mesh-site"] in may
 
 
 def test_receipts_and_route_name_the_reasons(ruled: Mesh):
-    receipt = ruled.receipt(ask(ruled, "alpha", "shared", "export-controlled"))
+    receipt = ruled.receipt(ruled.chat("alpha", "shared", labelled("export-controlled")))
     excluded = {entry["site"]: entry["excluded"] for entry in receipt["candidates"]}
     assert "does not accept data of the class export-controlled" in excluded["alpha"] and excluded["beta"] is None
     route = ruled.get("/mesh/route?model=shared&class=phi").json()

@@ -10,10 +10,10 @@ import threading
 import httpx
 import pytest
 
+from testkit.clients.chat import bearer
 from testkit.clients.open_webui import allowing, naming
 from testkit.inference.server_stand_in import completion
 from testkit.processes import wait_for
-from testkit.rigs.lab import bearer
 from testkit.rigs.lone_node import SECONDS, entry, lone_node
 from testkit.rigs.nodes import TOKENS
 from testkit.stand_ins.issuer_stub import IssuerStub
@@ -60,7 +60,7 @@ def headers_of(node, kind, name):
     return bearer(token_of(name))
 
 
-def ask(node, headers, text="Hello.", **fields):
+def respond(node, headers, text="Hello.", **fields):
     """On a connection of its own: a pool that threads share may close one that is in use."""
     body = {"model": "m", "input": text, **fields}
     return httpx.post(f"{node.api}/v1/responses", headers=headers, json=body, timeout=SECONDS, verify=False)
@@ -108,16 +108,17 @@ def test_running_and_queued_requests_end(node, kind, name, purged, status_afterw
     headers = headers_of(node, kind, name)
     queued = 'meshnode_admission_waiting{model="m",priority="interactive"} 2\n'
     with holding_answers(node) as pool:
-        others = pool.submit(ask, node, headers_of(node, "end user", "bo"))
+        others = pool.submit(respond, node, headers_of(node, "end user", "bo"))
         wait_for("another user's request runs", lambda: node.server.generated, SECONDS)
-        own = [pool.submit(ask, node, headers | more, "My diary") for more in ({}, {}, {"Idempotency-Key": purged})]
+        own = [pool.submit(respond, node, headers | more, "My diary")
+               for more in ({}, {}, {"Idempotency-Key": purged})]
         wait_for("one runs and two wait", lambda: queued in node.metrics(), SECONDS)
         purge(node, purged)
         assert [request.result(SECONDS).json()["error"]["code"] for request in own] == ["user_blocked"] * 3
     assert others.result().status_code == 200
     assert (files_with(node, "My diary"), purge(node, purged)) == ([], set())
     assert node.read("/mesh/blocks")["blocks"] == []
-    assert ask(node, headers).status_code == status_afterwards
+    assert respond(node, headers).status_code == status_afterwards
 
 
 def test_a_request_whose_body_is_on_its_way_ends(node):
@@ -144,16 +145,16 @@ def test_a_request_whose_body_is_on_its_way_ends(node):
 def test_a_background_response_ends(node):
     headers = headers_of(node, "person", "dave")
     with holding_answers(node):
-        ask(node, headers, "My plan", background=True).raise_for_status()
+        respond(node, headers, "My plan", background=True).raise_for_status()
         wait_for("it runs", lambda: node.server.generated, SECONDS)
         assert "batches" in purge(node, "dave")
-    ask(node, bearer(TOKENS["user"])).raise_for_status()
+    respond(node, bearer(TOKENS["user"])).raise_for_status()
     assert (files_with(node, "My plan"), purge(node, "dave")) == ([], set())
 
 
 def test_nothing_is_left_of_a_person_who_keeps_sending(node):
     def keep_sending(headers, answered, is_background):
-        while (status := ask(node, headers, "My notes", background=is_background).status_code) not in (401, 403):
+        while (status := respond(node, headers, "My notes", background=is_background).status_code) not in (401, 403):
             if status == 200:
                 answered.set()
 
@@ -170,13 +171,13 @@ def test_nothing_is_left_of_a_person_who_keeps_sending(node):
 
 
 def test_operators_can_purge_themselves(node):
-    ask(node, bearer(TOKENS["operator"])).raise_for_status()
+    respond(node, bearer(TOKENS["operator"])).raise_for_status()
     assert "responses" in purge(node, "operator")
 
 
 def leave_data(node, headers):
-    ask(node, headers | {"Idempotency-Key": "1"}).raise_for_status()
-    ask(node, headers, model="unknown")
+    respond(node, headers | {"Idempotency-Key": "1"}).raise_for_status()
+    respond(node, headers, model="unknown")
     upload = {"files": {"file": ("t.csv", "a\n")}, "data": {"purpose": "user_data"}}
     node.client.post("/v1/files", headers=headers, **upload).raise_for_status()
 

@@ -3,7 +3,7 @@
 import httpx
 import pytest
 from rules.test_access import error
-from rules.test_login import bearer, chat
+from rules.test_login import bearer
 
 from testkit.rigs.harness import Mesh, write_topology
 from testkit.stand_ins.globus import emulated
@@ -21,23 +21,23 @@ ALICE, EVE = "token-of-alice@anl.gov", "token-of-eve@elsewhere.org"
 
 
 def test_a_user_of_another_domain_is_served_at_home_alone(bound: Mesh):
-    assert chat(bound, ALICE, "home").status_code == 200
-    refused = chat(bound, ALICE, "open")
+    assert bound.chat("alpha", "home", token=ALICE).status_code == 200
+    refused = bound.chat("alpha", "open", token=ALICE)
     assert refused.status_code == 403 and error(refused)["code"] == "identity_not_vouched"
     assert "anl.gov" in error(refused)["message"] and "founder" in error(refused)["message"]
     # At beta's own node nobody has to vouch.
-    assert chat(bound, ALICE, "open", "beta").status_code == 200
+    assert bound.chat("beta", "open", token=ALICE).status_code == 200
     listed = httpx.get(f"{bound.node('alpha').api}/v1/models", headers=bearer("alice@anl.gov")).json()["data"]
     assert [entry["id"] for entry in listed] == ["home"]
 
 
 def test_a_user_of_its_domain_is_served_elsewhere(bound: Mesh):
-    answer = chat(bound, EVE, "open")
+    answer = bound.chat("alpha", "open", token=EVE)
     assert answer.status_code == 200 and answer.headers["x-mesh-site"] == "beta"
 
 
 def test_what_the_serving_site_narrows_is_known_at_the_entry(bound: Mesh):
-    refused = chat(bound, EVE, "narrow")
+    refused = bound.chat("alpha", "narrow", token=EVE)
     assert refused.status_code == 403 and error(refused)["code"] == "identity_not_vouched"
     told = httpx.get(
         f"{bound.node('alpha').api}/v1/policy?model=narrow", headers=bearer("eve@elsewhere.org")).json()

@@ -30,7 +30,7 @@ def hang_after_the_head(handler, _):
     handler.events(nothing())
 
 
-def ask(node, **fields):
+def expect_answer(node, **fields):
     """Each question is new, so that no server is preferred for it."""
     response = node.ask(f"Question {next(NUMBERS)}.", **fields)
     assert response.status_code == 200 and "two" in response.text, response.text
@@ -49,17 +49,17 @@ def test_a_bad_server_is_left_out_until_it_has_recovered(tmp_path, fault, fields
 
         def is_ejected():
             with concurrent.futures.ThreadPoolExecutor(4) as threads:
-                list(threads.map(lambda _: ask(sites.entry, **fields), range(4)))
+                list(threads.map(lambda _: expect_answer(sites.entry, **fields), range(4)))
             return ejected(sites) == 1
         wait_for("the server is ejected", is_ejected, SECONDS)
         wait_for("its slots are not offered", lambda: sites.offered_slots() == 8, SECONDS)
         before = len(bad.generated)
         for _ in range(20):
-            ask(sites.entry, **fields)
+            expect_answer(sites.entry, **fields)
         # On a slow machine, a test or two may be due meanwhile.
         assert len(bad.generated) - before <= 2
         bad.script = None
-        wait_for("it is back", lambda: ask(sites.entry, **fields) or ejected(sites) == 0, SECONDS)
+        wait_for("it is back", lambda: expect_answer(sites.entry, **fields) or ejected(sites) == 0, SECONDS)
         wait_for("its slots are offered", lambda: sites.offered_slots() == 16, SECONDS)
 
 
@@ -67,11 +67,11 @@ def test_a_request_leaves_a_hung_server_for_one_that_was_down_when_it_began(tmp_
     with concurrent.futures.ThreadPoolExecutor(1) as threads, FixedSites(tmp_path, 2) as sites:
         [node], (hung, late) = sites.serving, sites.servers
         for _ in range(6):
-            ask(node, stream=True)
+            expect_answer(node, stream=True)
         late.is_ready = False
         wait_for("one server is left", lambda: metric(node, "meshnode_pool_server_up") == 1, SECONDS)
         hung.script, before = hang, len(hung.generated)
-        asked = threads.submit(ask, node, stream=True)
+        asked = threads.submit(expect_answer, node, stream=True)
         wait_for("the request hangs", lambda: len(hung.generated) > before, SECONDS)
         late.is_ready = True
         asked.result()
@@ -81,10 +81,10 @@ def test_a_pool_never_shuts_out_all_its_servers(tmp_path):
     with FixedSites(tmp_path, 2) as sites:
         first, second = sites.servers
         first.script = fail
-        wait_for("the server is ejected", lambda: ask(sites.entry) or ejected(sites) == 1, SECONDS)
+        wait_for("the server is ejected", lambda: expect_answer(sites.entry) or ejected(sites) == 1, SECONDS)
         first.script = None
         second.stop_listening()
-        ask(sites.entry)
+        expect_answer(sites.entry)
 
 
 def test_a_request_that_fails_everywhere_ejects_no_server(tmp_path):

@@ -12,6 +12,7 @@ import httpx
 import pytest
 
 from testkit.certificates import Authority
+from testkit.clients.chat import chat
 from testkit.processes import free_port, wait_for
 from testkit.rigs.nodes import TOKENS, serving, tell, write_configuration
 from testkit.stand_ins.first_gateway import CLIENT, CLUSTER, COLD, FRAMEWORK, MODEL, SCOPE, FirstGateway, job
@@ -33,11 +34,6 @@ class Pair:
 
     def get(self, path: str) -> dict:
         return httpx.get(f"{self.api}{path}", headers={"Authorization": f"Bearer {TOKENS['viewer']}"}, timeout=SECONDS).json()
-
-    def chat(self, model: str = "llama", api: str | None = None, **fields: object) -> httpx.Response:
-        body = {"model": model, "messages": [{"role": "user", "content": "Hello."}], **fields}
-        return httpx.post(f"{api or self.api}/v1/chat/completions", json=body, timeout=SECONDS,
-                          headers={"Authorization": f"Bearer {TOKENS['user']}"})
 
     def site(self, model: str) -> dict:
         for site in self.get("/mesh/topology")["sites"]:
@@ -123,7 +119,7 @@ def site(running: Pair) -> Iterator[Pair]:
 
 
 def test_a_chat_goes_to_the_cluster_with_the_site_token(site: Pair):
-    answer = site.chat(seed=7)
+    answer = chat(site.api, TOKENS["user"], "llama", seed=7)
     assert answer.status_code == 200, answer.text
     assert answer.json()["choices"][0]["message"]["content"] == "from behind FIRST"
     assert answer.headers["x-mesh-site"] == "argonne"
@@ -135,7 +131,7 @@ def test_a_chat_goes_to_the_cluster_with_the_site_token(site: Pair):
 
 
 def test_a_stream_comes_whole(site: Pair):
-    datas = events(site.chat(stream=True, first_words=20))
+    datas = events(chat(site.api, TOKENS["user"], "llama", stream=True, first_words=20))
     assert words(datas) == "".join(f"w{index} " for index in range(20))
     assert datas[-1] == "[DONE]"
 
@@ -158,7 +154,7 @@ def test_states_are_what_the_jobs_say(site: Pair, jobs: dict, state: str):
     if state == "running":
         assert wait_for("the walltime is known", lambda: site.site("llama")["walltimeRemainingSeconds"], SECONDS) == 82800
     if state != "running":
-        assert site.chat().status_code == 503
+        assert chat(site.api, TOKENS["user"], "llama").status_code == 503
 
 
 def test_maintenance_of_the_cluster_and_of_all(site: Pair):
@@ -180,7 +176,7 @@ def test_an_account_that_is_refused_fails_and_says_why(site: Pair):
 @pytest.mark.parametrize("stream", [False, True])
 @pytest.mark.parametrize("fault, status", [("too_long", 400)])
 def test_the_inference_server_own_400_arrives_whole(site: Pair, fault: str, status: int, stream: bool):
-    answer = site.chat(first_fault="too_long_first" if stream else fault, stream=stream)
+    answer = chat(site.api, TOKENS["user"], "llama", first_fault="too_long_first" if stream else fault, stream=stream)
     assert answer.status_code == status, answer.text
     error = answer.json()["error"]
     assert error["message"].startswith("This model's maximum context length is 8192 tokens {not 9000}.")
@@ -202,7 +198,7 @@ def test_the_inference_server_own_400_arrives_whole(site: Pair, fault: str, stat
 ])
 @pytest.mark.parametrize("own", [False, True], ids=["through another site", "at the site"])
 def test_errors_have_one_shape(site: Pair, fault: str, status: int, message: str, own: bool):
-    answer = site.chat(first_fault=fault, api=site.own_api if own else None)
+    answer = chat(site.own_api if own else site.api, TOKENS["user"], "llama", first_fault=fault)
     assert answer.status_code == status, answer.text
     error = answer.json()["error"]
     assert message in error["message"] and set(error) >= {"message", "type", "param", "code"}
@@ -211,14 +207,14 @@ def test_errors_have_one_shape(site: Pair, fault: str, status: int, message: str
 
 
 def test_an_error_as_first_event_is_an_error(site: Pair):
-    answer = site.chat(first_fault="error_first", stream=True)
+    answer = chat(site.api, TOKENS["user"], "llama", first_fault="error_first", stream=True)
     assert answer.status_code == 503 and "is offline" in answer.json()["error"]["message"]
 
 
 @pytest.mark.parametrize("fault, code", [
     ("stall", "upstream_truncated"), ("no_done", "upstream_truncated"), ("error_later", "upstream_error")])
 def test_a_broken_stream_says_so(site: Pair, fault: str, code: str):
-    datas = events(site.chat(first_fault=fault, stream=True, first_words=8))
+    datas = events(chat(site.api, TOKENS["user"], "llama", first_fault=fault, stream=True, first_words=8))
     assert "[DONE]" not in datas
     error = json.loads(datas[-1])["error"]
     assert (error["type"], error["code"], error["tokensDelivered"]) == ("mesh_stream_interrupted", code, 4)
@@ -233,15 +229,15 @@ def test_a_token_file_is_read_again(site: Pair):
     write_secret(site.folder / "token", "the-second-token")
     gateway.tokens = {"the-second-token"}
     # At once, for the old token's refusal shows that it is time to look.
-    assert site.chat().status_code == 200
+    assert chat(site.api, TOKENS["user"], "llama").status_code == 200
     assert gateway.inferences()[-1]["token"] == "the-second-token"
     (site.folder / "token").unlink()
     wait_for("the log tells that the file is gone", lambda: "the current token is kept" in site.log.read_text(),
              SECONDS)
-    assert site.chat().status_code == 200
+    assert chat(site.api, TOKENS["user"], "llama").status_code == 200
     write_secret(site.folder / "token", "the-site-token")
     gateway.tokens = None
-    wait_for("the next token is used", lambda: site.chat().status_code == 200
+    wait_for("the next token is used", lambda: chat(site.api, TOKENS["user"], "llama").status_code == 200
              and gateway.inferences()[-1]["token"] == "the-site-token", SECONDS)
     assert "token\"" not in site.log.read_text() and "the-second-token" not in site.log.read_text()
 
@@ -272,16 +268,16 @@ def test_a_program_tells_the_token(tmp_path: pathlib.Path):
         "print(f'told-token-{number}', file=sys.stderr)\nprint(f'told-token-{number}')\n")
     try:
         with pair(tmp_path, gateway, tokenCommand=[sys.executable, str(program)]) as started:
-            assert started.chat().status_code == 200
+            assert chat(started.api, TOKENS["user"], "llama").status_code == 200
             assert gateway.tokens_seen() == {"told-token-0"}
             gateway.tokens = {"told-token-1"}
-            assert started.chat().status_code == 200
+            assert chat(started.api, TOKENS["user"], "llama").status_code == 200
             # The program breaks: the token held stays in use.
             (tmp_path / "count.broken").touch()
             gateway.tokens = {"told-token-2"}
             wait_for("the log tells that the program failed", lambda: "exit code 3" in started.log.read_text(), SECONDS)
             gateway.tokens = {"told-token-1"}
-            wait_for("the token held is used", lambda: started.chat().status_code == 200, SECONDS)
+            wait_for("the token held is used", lambda: chat(started.api, TOKENS["user"], "llama").status_code == 200, SECONDS)
             log = started.log.read_text()
             assert "asked 0 times" in log and "told-token" not in log
     finally:
@@ -296,13 +292,14 @@ def test_a_token_is_issued_and_renewed(tmp_path: pathlib.Path):
     token = {"clientId": CLIENT[0], "secretFile": str(secret), "scope": SCOPE, "authURL": gateway.origin}
     try:
         with pair(tmp_path, gateway, token=token) as started:
-            assert started.chat().status_code == 200
+            assert chat(started.api, TOKENS["user"], "llama").status_code == 200
             wait_for("it is renewed by itself", lambda: len(gateway.issued) >= 3, SECONDS)
-            assert started.chat().status_code == 200
+            assert chat(started.api, TOKENS["user"], "llama").status_code == 200
             refused = len([request for request in gateway.requests if request["status"] == 401])
             assert refused == 0, "a token was used beyond its end"
             gateway.tokens = set()
-            wait_for("another is asked for and used", lambda: started.chat().status_code == 200, SECONDS)
+            wait_for("another is asked for and used",
+                     lambda: chat(started.api, TOKENS["user"], "llama").status_code == 200, SECONDS)
             assert CLIENT[1] not in started.log.read_text() and "issued-token" not in started.log.read_text()
     finally:
         gateway.close()

@@ -2,6 +2,7 @@
 
 import pytest
 
+from testkit.clients.chat import chat
 from testkit.inference.server_stand_in import CONTEXT_TOKENS, NAME, StandIn
 from testkit.processes import wait_for
 from testkit.rigs.lone_node import lone_node
@@ -48,10 +49,8 @@ def test_a_reload_allows_it_for_discovered_models(tmp_path):
     with lone_node(tmp_path, "ollama", models=[]) as node:
         entry = {"discover": "*", "backend": {"kind": "openai", "url": node.server.url}}
 
-        def ask():
-            return node.chat(TOKENS["user"], NAME, messages=[{"role": "user", "content": HUGE}])
-
         node.configure(models=[entry])
-        wait_for("a refusal", lambda: is_refused(ask()), SECONDS)
+        wait_for("a refusal", lambda: is_refused(chat(node.api, TOKENS["user"], NAME, HUGE, max_tokens=4)), SECONDS)
         node.configure(models=[entry | {"shortenPrompts": True}])
-        wait_for("an answer", lambda: HEADER in ask().headers, SECONDS)
+        wait_for("an answer", lambda: HEADER in chat(node.api, TOKENS["user"], NAME, HUGE, max_tokens=4).headers,
+                 SECONDS)

@@ -40,7 +40,7 @@ async def await_service(federation: Federation, clients: Clients) -> list[Recove
         probes[f"{site} uses all its servers"] = functools.partial(missing_servers, node)
         for offer in topology.OFFERS:
             probes[f"{site} gets an answer of {offer.model} at {offer.site}"] = functools.partial(
-                ask, clients, site, offer)
+                probe_offer, clients, site, offer)
     return list(await asyncio.gather(*(repeat(federation.recorder, *probe) for probe in probes.items())))
 
 
@@ -48,7 +48,7 @@ async def await_turns(federation: Federation, clients: Clients) -> list[Recovery
     """Waits until every swapped model has answered. They do not fit together, so that takes a swap."""
     return list(await asyncio.gather(*(
         repeat(federation.recorder, f"{offer.model} gets a turn at {offer.site}",
-               functools.partial(ask, clients, offer.site, offer)) for offer in federation.swapped_offers)))
+               functools.partial(probe_offer, clients, offer.site, offer)) for offer in federation.swapped_offers)))
 
 
 async def repeat(recorder: Recorder, what: str, probe: Callable[[], Awaitable[str]]) -> Recovery:
@@ -68,7 +68,7 @@ async def repeat(recorder: Recorder, what: str, probe: Callable[[], Awaitable[st
     return recovery
 
 
-async def ask(clients: Clients, entry: str, offer: topology.Offer) -> str:
+async def probe_offer(clients: Clients, entry: str, offer: topology.Offer) -> str:
     request = clients.new_request(topology.OPERATOR, entry, offer.model, tokens=1)
     request.allowed_sites = [offer.site]
     request.deadline_seconds = PROBE_SECONDS / 2

@@ -8,6 +8,7 @@ import anthropic
 import httpx
 import openai
 
+from testkit.clients.chat import CHAT, chat_body
 from testkit.clients.user import User
 from testkit.processes import reserve_port, wait_until_gone
 
@@ -27,8 +28,7 @@ class Local:
         self.anthropic = anthropic.Anthropic(base_url=self.url, api_key=self.key, max_retries=0)
 
     def chat(self, model: str = "quick", **fields: object) -> httpx.Response:
-        return self.http.post("/v1/chat/completions",
-                              json={"model": model, "messages": MESSAGES, "max_tokens": 4, **fields})
+        return self.http.post(CHAT, json=chat_body(model, max_tokens=4) | fields)
 
     def entry(self, model: str = "quick") -> str:
         answer = self.chat(model)

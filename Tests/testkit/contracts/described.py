@@ -79,14 +79,14 @@ def ask_all(url: str, headers: dict, document: dict) -> tuple[collections.Counte
             continue
         if entry["x-role"] == "operator" and operation.method != "get" and entry["operationId"] not in HARMLESS:
             continue
-        problems += ask(url, headers, document, operation, GenerationMode.POSITIVE, statuses)
+        problems += problems_of_operation(url, headers, document, operation, GenerationMode.POSITIVE, statuses)
         if "parameters" in entry or "requestBody" in entry:
-            problems += ask(url, headers, document, operation, GenerationMode.NEGATIVE, statuses)
+            problems += problems_of_operation(url, headers, document, operation, GenerationMode.NEGATIVE, statuses)
     return statuses, problems
 
 
-def ask(url: str, headers: dict, document: dict, operation, mode: GenerationMode,
-        statuses: collections.Counter) -> list[str]:
+def problems_of_operation(url: str, headers: dict, document: dict, operation, mode: GenerationMode,
+                          statuses: collections.Counter) -> list[str]:
     problems = []
 
     @hypothesis.seed(1)

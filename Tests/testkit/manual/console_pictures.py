@@ -63,14 +63,14 @@ def traffic(api: str, token: str, users: list[tuple[str, int]]) -> Iterator[None
     """Each user asks a model for so many tokens, one request after another."""
     stopped = threading.Event()
 
-    def ask(model: str, tokens: int) -> None:
+    def keep_streaming(model: str, tokens: int) -> None:
         body = {"model": model, "max_tokens": tokens, "stream": True, "messages": [{"role": "user", "content": "Hi."}]}
         with httpx.Client(base_url=api, headers={"Authorization": f"Bearer {token}"}, timeout=SECONDS) as client:
             while not stopped.is_set():
                 with client.stream("POST", "/v1/chat/completions", json=body) as answer:
                     any(stopped.is_set() for _ in answer.raise_for_status().iter_raw())
 
-    threads = [threading.Thread(target=ask, args=user) for user in users]
+    threads = [threading.Thread(target=keep_streaming, args=user) for user in users]
     for thread in threads:
         thread.start()
     try:

@@ -13,6 +13,7 @@ from typing import TYPE_CHECKING
 import httpx
 import pytest
 
+from testkit.clients.chat import CHAT, bearer, chat_body
 from testkit.processes import descendants, is_running, listening_ports, reserve_port, wait_for, wait_until_gone
 
 if TYPE_CHECKING:
@@ -154,9 +155,12 @@ class Mesh:
             f"{node.api}{path}", headers={**self.headers(role), **(headers or {})}, timeout=self.answer_seconds,
             **body)
 
-    def chat(self, node: Node, model: str, headers: dict | None = None, **fields: object) -> httpx.Response:
-        body = {"model": model, "messages": [{"role": "user", "content": "Hello."}], "max_tokens": 8, **fields}
-        return self.post(node, "/v1/chat/completions", headers=headers, json=body)
+    def chat(self, node: Node | str, model: str, headers: dict | None = None, *, text: str = "Hello.",
+             role: str = "user", token: str | None = None, **fields: object) -> httpx.Response:
+        """A short chat completion at a node, or at the first node of a site. A `token` replaces that of `role`."""
+        entry = self.node(node) if isinstance(node, str) else node
+        headers = {**(bearer(token) if token is not None else {}), **(headers or {})}
+        return self.post(entry, CHAT, role, headers, json=chat_body(model, text, max_tokens=8) | fields)
 
     def receipt(self, answer: httpx.Response, node: Node | None = None) -> dict:
         """The whole receipt of a request; it is made once the answer's last byte is on its way, so the client may be first."""

@@ -15,6 +15,7 @@ import httpx
 
 from testkit.certificates import DAY, Authority
 from testkit.clients.answers import Streamed
+from testkit.clients.chat import CHAT, chat_body
 from testkit.processes import free_port, wait_for
 from testkit.rigs.harness import PROGRAM, run
 from testkit.rigs.nodes import TOKENS, serving, tell, write_configuration
@@ -101,8 +102,7 @@ class Node:
 
     def ask(self, text: str = "Hello.", name: str = "m", headers: dict[str, str] | None = None,
             **fields: object) -> httpx.Response:
-        return self.client.post("/v1/chat/completions", headers=headers, json={
-            "model": name, "messages": [{"role": "user", "content": text}], "max_tokens": 8, **fields})
+        return self.client.post(CHAT, headers=headers, json=chat_body(name, text, max_tokens=8) | fields)
 
 
 class Sites(contextlib.ExitStack):

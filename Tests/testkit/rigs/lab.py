@@ -12,6 +12,7 @@ from collections.abc import Iterator
 
 import httpx
 
+from testkit.clients.chat import bearer, chat_body
 from testkit.inference.server_stand_in import StandIn
 from testkit.processes import wait_for
 from testkit.rigs import namespace
@@ -33,11 +34,7 @@ os.execvp(sys.argv[3], sys.argv[3:])
 
 
 def question(model: str, **fields: object) -> dict:
-    return {"model": model, "max_tokens": 4, "messages": [{"role": "user", "content": "Hello."}], **fields}
-
-
-def bearer(token: str) -> dict[str, str]:
-    return {"Authorization": f"Bearer {token}"}
+    return chat_body(model, max_tokens=4) | fields
 
 
 class Machine:
@@ -183,12 +180,12 @@ class Lab(contextlib.ExitStack):
             )
 
     def await_answer(self, key: str, model: str, **more: object) -> httpx.Response:
-        def ask() -> httpx.Response:
+        def answered() -> httpx.Response:
             answer = self.ask("/v1/chat/completions", key, json=question(model), **more)
             assert answer.status_code == 200, answer.text
             return answer
 
-        return wait_for(f"an answer of {model}", ask, SECONDS)
+        return wait_for(f"an answer of {model}", answered, SECONDS)
 
     def models(self, key: str) -> list[str]:
         return sorted(model["id"] for model in self.ask("/v1/models", key).json()["data"])

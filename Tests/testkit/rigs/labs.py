@@ -10,11 +10,12 @@ import subprocess
 
 import httpx
 
+from testkit.clients.chat import bearer
 from testkit.inference.server_stand_in import StandIn
 from testkit.processes import wait_for
 from testkit.rigs import namespace
 from testkit.rigs.harness import PROGRAM
-from testkit.rigs.lab import OLLAMA_PORT, PORT, SECONDS, Machine, bearer, question
+from testkit.rigs.lab import OLLAMA_PORT, PORT, SECONDS, Machine, question
 from testkit.rigs.sites import COMPILER
 
 MESH_PORT = 8201

@@ -9,10 +9,11 @@ from collections.abc import Iterator
 import httpx
 
 from testkit.certificates import Authority
+from testkit.clients.chat import bearer
 from testkit.inference.server_stand_in import NAME, StandIn
 from testkit.rigs.harness import run
 from testkit.rigs.job_sites import Node
-from testkit.rigs.lab import bearer, question
+from testkit.rigs.lab import question
 from testkit.rigs.nodes import TOKENS, write_configuration
 
 SECONDS = 60

@@ -6,6 +6,7 @@ from collections.abc import Iterator
 
 import httpx
 
+from testkit.clients.chat import dialect_body
 from testkit.inference.server_stand_in import StandIn
 from testkit.rigs.job_sites import Federation, Node
 from testkit.rigs.lone_node import entry
@@ -38,7 +39,4 @@ def paid_sites(folder: pathlib.Path) -> Iterator[PaidSites]:
 
 
 def ask(node: Node, api: str, stream: bool, model: str = "paid", **fields: object) -> httpx.Response:
-    body = {"messages": [{"role": "user", "content": "Hello."}], "max_tokens": TOKEN_LIMIT}
-    if api == RESPONSES:
-        body = {"input": "Hello.", "max_output_tokens": TOKEN_LIMIT}
-    return node.client.post(api, json={"model": model, "stream": stream, **body, **fields})
+    return node.client.post(api, json=dialect_body(api, model, "Hello.", TOKEN_LIMIT, stream=stream, **fields))

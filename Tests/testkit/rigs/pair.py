@@ -9,6 +9,7 @@ from collections.abc import Iterator
 import httpx
 
 from testkit.certificates import Authority
+from testkit.clients.chat import chat_body
 from testkit.inference.server_stand_in import NAME, StandIn
 from testkit.processes import free_port, wait_for
 from testkit.rigs.nodes import serving, tell, write_configuration
@@ -25,7 +26,7 @@ OTHER = {"Authorization": f"Bearer {TOKENS['viewer']}"}
 def question(path: str, text: str = "Hello.", **fields: object) -> dict:
     if path == RESPONSES:
         return {"model": "m", "input": text, **fields}
-    return {"model": "m", "messages": [{"role": "user", "content": text}], "max_tokens": 8, **fields}
+    return chat_body("m", text, max_tokens=8) | fields
 
 
 def events_of(text: str) -> list[dict]:

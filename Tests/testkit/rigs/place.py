@@ -10,6 +10,7 @@ from collections.abc import Iterator
 import httpx
 
 from testkit.certificates import Authority
+from testkit.clients.chat import chat
 from testkit.inference.stub import CHAT_MODEL, Stub
 from testkit.processes import wait_for
 from testkit.rigs.harness import STOP_SECONDS
@@ -66,8 +67,7 @@ class Place:
 
     def chat(self) -> str:
         """The id of a request that was answered."""
-        body = {"model": CHAT_MODEL, "messages": [{"role": "user", "content": "Hello."}]}
-        answer = self.ask("/v1/chat/completions", "user", json=body)
+        answer = chat(self.api, TOKENS["user"], CHAT_MODEL)
         assert answer.status_code == 200, answer.text
         return answer.headers["x-request-id"]
 

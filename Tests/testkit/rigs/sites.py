@@ -10,6 +10,7 @@ import time
 
 import httpx
 
+from testkit.clients.chat import CHAT, chat_body
 from testkit.processes import free_port, wait_for
 from testkit.rigs.harness import PROGRAM, run
 
@@ -105,8 +106,7 @@ class Site:
             self.process.wait()
 
     def chat(self, model: str, **fields: object) -> httpx.Response:
-        body = {"model": model, "max_tokens": 2, "messages": [{"role": "user", "content": "Hello."}], **fields}
-        return self.client.post("/v1/chat/completions", json=body)
+        return self.client.post(CHAT, json=chat_body(model, max_tokens=2) | fields)
 
     def await_model(self, model: str) -> None:
         wait_for(f"{model} at {self.name}", lambda: self.chat(model).raise_for_status(), SECONDS)

@@ -10,9 +10,10 @@ from collections.abc import Callable
 
 import httpx
 
+from testkit.clients.chat import bearer
 from testkit.processes import wait_for
 from testkit.rigs import namespace
-from testkit.rigs.lab import PORT, SECONDS, bearer, question
+from testkit.rigs.lab import PORT, SECONDS, question
 from testkit.rigs.labs import MESH_PORT, SharingLab
 from testkit.rigs.sites import DAY, Clock
 

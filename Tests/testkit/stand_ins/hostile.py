@@ -12,6 +12,7 @@ from cryptography.hazmat.primitives.asymmetric import ec
 from cryptography.hazmat.primitives.asymmetric.utils import decode_dss_signature
 
 from testkit.certificates import Identity
+from testkit.clients.chat import chat_body
 from testkit.clients.mesh_port import ALPN, certificate_of, port_of
 from testkit.processes import dialled
 from testkit.rigs.harness import Mesh, Node
@@ -78,7 +79,7 @@ def send(identity: Identity, url: str, path: str, body: bytes, fields: dict[str,
 
 def chat(node: Node, identity: Identity, model: str, says: str | None = None, **fields: str) -> Answer:
     """One request for a model on a node's mesh port; `says`: who its user is."""
-    body = json.dumps({"model": model, "messages": [{"role": "user", "content": "Hello."}], "max_tokens": 4}).encode()
+    body = json.dumps(chat_body(model, max_tokens=4)).encode()
     head = {"Content-Type": "application/json", "Meshnode-Model": model, "Meshnode-Request-Id": "req_1",
             "Meshnode-Admission": "queue", **{name.replace("_", "-"): value for name, value in fields.items()}}
     if says is not None:
