@@ -28,10 +28,10 @@ real-llm-stop:
 	scripts/real-llm stop
 
 bench:
-	Benchmarks/proxy
+	scripts/bench proxy
 
 bench-globus:
-	Benchmarks/globus
+	scripts/bench globus
 
 fuzz:
 	scripts/fuzz

@@ -165,7 +165,7 @@ def compare(mesh: Mesh, nodes: dict[str, Serving], options: argparse.Namespace) 
 
 
 def main() -> None:
-    arguments = argparse.ArgumentParser(description=__doc__)
+    arguments = argparse.ArgumentParser(prog="scripts/bench accounts", description=__doc__)
     arguments.add_argument("--kills", type=int, default=20, help="of one node at full load (default: 20)")
     arguments.add_argument("--rate", type=float, default=500, help="requests a second (default: 500)")
     arguments.add_argument("--clients", type=int, default=16, help="connections (default: 16)")

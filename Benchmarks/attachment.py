@@ -17,7 +17,6 @@ import proxy
 import token_server
 from ways import REQUEST, STREAM
 
-os.environ.setdefault("MESHNODE", str(proxy.PROGRAM))
 from testkit.processes import command_line, descendants
 from testkit.rigs.job_sites import Sites, model
 from testkit.rigs.nodes import TOKENS
@@ -83,7 +82,7 @@ def event_bytes(pace: int) -> int:
 
 
 def main() -> None:
-    parser = argparse.ArgumentParser(description=__doc__, prog="Benchmarks/attachment")
+    parser = argparse.ArgumentParser(description=__doc__, prog="scripts/bench attachment")
     parser.add_argument("--streams", type=int, default=512, help="concurrent streams (default 512)")
     parser.add_argument("--pace", type=int, default=100, help="events a second of each (default 100)")
     options = parser.parse_args()

@@ -96,7 +96,7 @@ def people(mesh: Mesh, seconds: float) -> list[float]:
 
 
 def main() -> None:
-    parser = argparse.ArgumentParser(prog="Benchmarks/batches", description=__doc__)
+    parser = argparse.ArgumentParser(prog="scripts/bench batches", description=__doc__)
     parser.add_argument("--lines", type=int, default=60000)
     parser.add_argument("--slots", type=int, default=256, help="of each server")
     parser.add_argument("--answer", type=float, default=0.36, help="seconds that an answer takes")

@@ -12,14 +12,15 @@ import sys
 from budget_counts import count_all
 from callgrind import UNNAMED
 from counting import Result
+from proxy import PROGRAM
 
 ROOT = pathlib.Path(__file__).resolve().parents[1]
 BUDGETS = pathlib.Path(__file__).resolve().with_name("budgets.json")
 LINK_ORDER = ROOT / "scripts/link-order.txt"
 
 ABOUT = [
-    "What a request, a hop between two nodes and a streamed token may cost: Benchmarks/budgets fails above it.",
-    "To raise a figure, run Benchmarks/budgets --write and commit this file alone. The message gives the reason.",
+    "What a request, a hop between two nodes and a streamed token may cost: scripts/bench budgets fails above it.",
+    "To raise a figure, run scripts/bench budgets --write and commit this file alone. The message gives the reason.",
     "instructions: of the processor, in user space. Allowed: 5 % more.",
     "systemCalls: without those by which threads wait for each other. Allowed: half a call more.",
     "allocations: calls of malloc and the like. Allowed: half a call more; background and turns 5 % if that is more.",
@@ -146,16 +147,17 @@ def check(results: dict[str, Result], path: pathlib.Path) -> bool:
         print("\n".join(explanations))
         if f"{UNNAMED} meshnode" in recorded["functions"]["request.eventLoop"]["instructions"]:
             print("\nThe budgets were written with a program without symbols: its functions seem to be new.")
-        print(f"\nTo accept the growth, run Benchmarks/budgets --write and commit {path.name} alone, with the reason.")
+        print(f"\nTo accept the growth, run scripts/bench budgets --write and commit {path.name} alone, "
+              "with the reason.")
     elif has_room:
-        print("\nSome counts are well below their budgets. Benchmarks/budgets --write lowers the budgets.")
+        print("\nSome counts are well below their budgets. scripts/bench budgets --write lowers the budgets.")
     return not explanations
 
 
 def main() -> None:
-    parser = argparse.ArgumentParser(description=__doc__, prog="Benchmarks/budgets")
-    parser.add_argument("--program", type=pathlib.Path, default=ROOT / ".build/release/meshnode",
-                        help="the node's program (default: .build/release/meshnode, after building it)")
+    parser = argparse.ArgumentParser(description=__doc__, prog="scripts/bench budgets")
+    parser.add_argument("--program", type=pathlib.Path, default=PROGRAM,
+                        help="the node's program (default: $MESHNODE, or a release build)")
     parser.add_argument("--budgets", type=pathlib.Path, default=BUDGETS, help="another file of budgets")
     parser.add_argument("--write", action="store_true", help="write today's counts as budgets instead of checking them")
     parser.add_argument("--write-link-order", action="store_true",
@@ -168,7 +170,8 @@ def main() -> None:
     if options.write_link_order:
         write_link_order(results)
     elif (share := unordered_share(results["request.eventLoop"])) > 0.1:
-        print(f"{share:.0%} of a request is not in the link order. Benchmarks/budgets --write-link-order renews it.\n")
+        print(f"{share:.0%} of a request is not in the link order. "
+              "scripts/bench budgets --write-link-order renews it.\n")
     if options.write:
         write(results, options.budgets)
         print(f"{options.budgets} has today's counts: commit it alone, with the reason.")

@@ -82,7 +82,7 @@ def run(folder: pathlib.Path, requests: int, idle_seconds: float) -> None:
 
 
 def main() -> None:
-    parser = argparse.ArgumentParser(prog="Benchmarks/connect", description=__doc__)
+    parser = argparse.ArgumentParser(prog="scripts/bench connect", description=__doc__)
     parser.add_argument("--program", type=pathlib.Path, default=harness.PROGRAM, help="default: a release build")
     parser.add_argument("--requests", type=int, default=1000, help="for each kind of answer (default: %(default)s)")
     parser.add_argument("--idle-seconds", type=float, default=30, help="default: %(default)s")

@@ -157,7 +157,7 @@ def through_connect(sites: DistantSites) -> Iterator[Way]:
 
 
 def main() -> None:
-    parser = argparse.ArgumentParser(description=__doc__)
+    parser = argparse.ArgumentParser(prog="scripts/bench wan", description=__doc__)
     parser.add_argument("--repeats", type=int, default=20)
     parser.add_argument("--only", choices=["turns", "burst", "batch", "vanish"])
     options = parser.parse_args()

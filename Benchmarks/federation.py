@@ -1,4 +1,4 @@
-"""A node and the emulation of Globus beside it, as Benchmarks/globus needs them."""
+"""A node and the emulation of Globus beside it, as scripts/bench globus needs them."""
 
 import ast
 import contextlib

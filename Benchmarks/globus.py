@@ -188,7 +188,7 @@ def stop(number: int, _: object) -> None:
 
 
 def main() -> None:
-    parser = argparse.ArgumentParser(description=__doc__, prog="Benchmarks/globus")
+    parser = argparse.ArgumentParser(description=__doc__, prog="scripts/bench globus")
     parser.add_argument("--repeats", type=int, default=10, help="streams each way, alternating (default 10)")
     parser.add_argument("--seconds", type=float, default=20, help="length of the arrivals at 1/s and 5/s (default 20)")
     parser.add_argument("--seed", type=int, default=1, help="of the arrivals' times (default 1)")

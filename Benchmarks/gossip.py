@@ -389,7 +389,7 @@ def show(results: list[dict], nodes: int) -> None:
 
 
 def main() -> None:
-    parser = argparse.ArgumentParser(description=__doc__)
+    parser = argparse.ArgumentParser(prog="scripts/bench gossip", description=__doc__)
     parser.add_argument("--nodes", type=int, default=333, help="played nodes, three records each (333)")
     parser.add_argument("--seconds", type=float, default=60, help="of one stretch that is measured (60)")
     parser.add_argument("--repeats", type=int, default=3, help="stretches, of which the median counts (3)")

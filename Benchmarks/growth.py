@@ -120,9 +120,9 @@ def instructions(mesh: Mesh, shape: Shape, size: int) -> float:
 
 
 def main() -> None:
-    parser = argparse.ArgumentParser(description=__doc__, prog="Benchmarks/growth")
+    parser = argparse.ArgumentParser(description=__doc__, prog="scripts/bench growth")
     parser.add_argument("--program", type=pathlib.Path, default=PROGRAM,
-                        help="the node's program (default: .build/release/meshnode, after building it)")
+                        help="the node's program (default: $MESHNODE, or a release build)")
     parser.add_argument("--size", type=int, default=1000, help="the smaller size (default: 1000)")
     parser.add_argument("--only", default="", metavar="TEXT", help="only the shapes whose name has this text")
     options = parser.parse_args()

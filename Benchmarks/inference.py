@@ -1,4 +1,4 @@
-"""The inference server that Benchmarks/globus puts behind a node: it answers at a set pace, and keeps the times."""
+"""The inference server that scripts/bench globus puts behind a node: it answers at a set pace, and keeps the times."""
 
 import contextlib
 import json

@@ -1,4 +1,4 @@
-"""The `server` blocks of nginx as the backend of Benchmarks/proxy, and as the proxy that it compares."""
+"""The `server` blocks of nginx as the backend of scripts/bench proxy, and as the proxy that it compares."""
 
 import json
 

@@ -218,7 +218,7 @@ def plot(results: list[Result]) -> str:
 
 
 def main() -> None:
-    parser = argparse.ArgumentParser(description=__doc__, prog="Benchmarks/overload")
+    parser = argparse.ArgumentParser(description=__doc__, prog="scripts/bench overload")
     parser.add_argument("--program", type=pathlib.Path, help="measure this program instead of a release build")
     parser.add_argument("--way", choices=list(WAYS), action="append", help="may be given again (default: all)")
     parser.add_argument("--share", type=float, default=0.1, help="the node's share of a core (default 0.1)")

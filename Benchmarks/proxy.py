@@ -26,7 +26,7 @@ from ways import AGENT, FAR, FAR_AGENT, MODEL, STREAM, TOKENS, TOKENS_A_SECOND, 
 
 ROOT = pathlib.Path(__file__).resolve().parents[1]
 HERE = pathlib.Path(__file__).resolve().parent
-PROGRAM = ROOT / ".build/release/meshnode"
+PROGRAM = pathlib.Path(os.environ.get("MESHNODE", ROOT / ".build/release/meshnode"))
 NGINX = "/usr/sbin/nginx" if os.path.exists("/usr/sbin/nginx") else "nginx"
 SMG = ROOT / ".build-smg/bin/smg"
 # The ways through one proxy that need neither translation nor a stream.
@@ -408,7 +408,7 @@ def positive(text: str) -> float:
 
 
 def main() -> None:
-    parser = argparse.ArgumentParser(description=__doc__, prog="Benchmarks/proxy")
+    parser = argparse.ArgumentParser(description=__doc__, prog="scripts/bench proxy")
     parser.add_argument("--repeats", type=int, default=3, help="measurements of each server, alternating (default 3)")
     parser.add_argument("--seconds", type=positive, default=10, help="length of a measurement (default 10)")
     parser.add_argument("--warm-up", type=positive, default=3, help="seconds of load before each (default 3)")

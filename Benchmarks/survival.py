@@ -196,7 +196,7 @@ COUNTERS = ["meshnode_retries_total", "meshnode_retries_denied_total", "meshnode
 
 
 def main() -> None:
-    arguments = argparse.ArgumentParser(description=__doc__)
+    arguments = argparse.ArgumentParser(prog="scripts/bench survival", description=__doc__)
     arguments.add_argument("--clients", type=int, default=40, help="that ask at once (default: 40)")
     arguments.add_argument("--tokens", type=int, default=12, help="of each answer (default: 12)")
     arguments.add_argument("--slots", type=int, default=8, help="of each inference server (default: 8)")

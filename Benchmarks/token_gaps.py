@@ -69,7 +69,7 @@ def gaps(server: proxy.Server, seconds: float) -> list[float]:
 
 
 def main() -> None:
-    parser = argparse.ArgumentParser(description=__doc__, prog="Benchmarks/token-gaps")
+    parser = argparse.ArgumentParser(description=__doc__, prog="scripts/bench token-gaps")
     parser.add_argument("--seconds", type=proxy.positive, default=2, help="length of a measurement (default 2)")
     parser.add_argument("--repeats", type=int, default=5, help="measurements of each case, alternating (default 5)")
     options = parser.parse_args()

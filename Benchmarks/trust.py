@@ -170,7 +170,7 @@ def revocation(running: Mesh) -> list[float]:
 
 
 def main() -> None:
-    arguments = argparse.ArgumentParser(description=__doc__)
+    arguments = argparse.ArgumentParser(prog="scripts/bench trust", description=__doc__)
     arguments.add_argument("--streams", type=int, default=50, help="under way at once (default: 50)")
     arguments.add_argument("--renewals", type=int, default=100, help="of leaves, one after the other (default: 100)")
     arguments.add_argument("--seconds", type=float, default=60, help="that each stream lasts at least (default: 60)")

@@ -270,7 +270,7 @@ def run(case: str, count: int, seconds: float) -> bool:
 
 
 def main() -> None:
-    parser = argparse.ArgumentParser(prog="Benchmarks/waiting", description=__doc__)
+    parser = argparse.ArgumentParser(prog="scripts/bench waiting", description=__doc__)
     parser.add_argument("--program", type=pathlib.Path, default=nodes.PROGRAM, help="default: a release build")
     parser.add_argument("--count", type=int, default=10_000, help="of background responses (default: %(default)s)")
     parser.add_argument("--seconds", type=float, default=30, help="of measuring CPU time (default: %(default)s)")

@@ -1,4 +1,4 @@
-"""The kinds of requests that Benchmarks/proxy measures, and their aims."""
+"""The kinds of requests that scripts/bench proxy measures, and their aims."""
 
 import dataclasses
 from typing import Any

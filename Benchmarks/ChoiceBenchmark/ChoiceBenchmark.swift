@@ -35,7 +35,7 @@ enum ChoiceBenchmark {
             return needs
         }
         for argument in CommandLine.arguments.dropFirst() where argument != "--json" {
-            print("unknown argument \(argument); usage: Benchmarks/choice [--json]")
+            print("unknown argument \(argument); usage: scripts/bench choice [--json]")
             exit(2)
         }
         if !isJSON {

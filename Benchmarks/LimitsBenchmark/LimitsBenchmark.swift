@@ -20,7 +20,7 @@ enum LimitsBenchmark {
 
     static func main() async {
         for argument in CommandLine.arguments.dropFirst() where argument != "--json" {
-            print("unknown argument \(argument); usage: Benchmarks/limits [--json]")
+            print("unknown argument \(argument); usage: scripts/bench limits [--json]")
             exit(2)
         }
         let most = 1 << 40

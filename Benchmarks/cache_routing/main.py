@@ -20,7 +20,7 @@ from .works import WORKS
 
 
 def parse_options() -> argparse.Namespace:
-    parser = argparse.ArgumentParser(prog="Benchmarks/caches", description=__doc__)
+    parser = argparse.ArgumentParser(prog="scripts/bench caches", description=__doc__)
     parser.add_argument("--program", type=existing_file, default=PROGRAM, help="measure this one instead of a build")
     parser.add_argument("--old-program", type=existing_file, help="runs two of the four sites in the case mixed")
     parser.add_argument("--trace", type=existing_file, help="recorded chats, in Mooncake's format")

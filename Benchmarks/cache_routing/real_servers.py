@@ -102,7 +102,7 @@ def measure(label: str, program: pathlib.Path, servers: dict[str, Vllm], options
 
 
 def main() -> None:
-    parser = argparse.ArgumentParser(prog="Benchmarks/caches-vllm", description=__doc__)
+    parser = argparse.ArgumentParser(prog="scripts/bench caches-vllm", description=__doc__)
     parser.add_argument("--program", type=existing_file, default=PROGRAM, help="measure this one instead of a build")
     parser.add_argument("--old-program", type=existing_file, help="default: release 0.3.0")
     parser.add_argument("--agents", type=positive_integer, default=6)

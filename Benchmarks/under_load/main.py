@@ -29,7 +29,7 @@ LAG_INTERVAL_SECONDS = 0.05
 
 
 def parse_options() -> argparse.Namespace:
-    parser = argparse.ArgumentParser(prog="Benchmarks/load", description=__doc__)
+    parser = argparse.ArgumentParser(prog="scripts/bench load", description=__doc__)
     parser.add_argument("--program", type=existing_file, default=PROGRAM, help="measure this one instead of a build")
     parser.add_argument("--router", nargs="+", choices=ROUTERS, default=list(ROUTERS))
     parser.add_argument("--work", nargs="+", choices=WORKS, default=list(WORKS))

@@ -116,7 +116,7 @@ def measure(seed: int, case: tuple[str, str]) -> Figures:
 
 
 def main() -> None:
-    parser = argparse.ArgumentParser(prog="Benchmarks/paper", description=__doc__)
+    parser = argparse.ArgumentParser(prog="scripts/bench paper", description=__doc__)
     parser.add_argument("--experiment", nargs="+", choices=EXPERIMENTS, default=list(EXPERIMENTS))
     parser.add_argument("--way", nargs="+", choices=WAYS, default=list(WAYS))
     parser.add_argument("--seed", type=int, default=0, help="picks texts, lengths and arrival times")

@@ -1,18 +1,19 @@
-"""Chat beside a batch at one real vLLM server on a CPU. One JSON line a run. The argument is an earlier release."""
+"""Chat beside a batch at one real vLLM server on a CPU. One JSON line a run."""
 
 from __future__ import annotations
 
+import argparse
 import asyncio
 import contextlib
 import itertools
 import json
 import pathlib
 import random
-import sys
 import tempfile
 import time
 import urllib.parse
 
+from cache_routing.arguments import existing_file
 from cache_routing.routers import SETTLE_SECONDS, close_quietly
 
 from testkit.real.programs import UPSTREAM_MODEL, vllm_serving
@@ -80,6 +81,9 @@ def measure_node(program: pathlib.Path, server_url: str, seed: str) -> Figures:
 
 
 def main() -> None:
+    parser = argparse.ArgumentParser(prog="scripts/bench load-vllm", description=__doc__)
+    parser.add_argument("--old-program", type=existing_file, help="default: release 0.4.0")
+    old_program = parser.parse_args().old_program
     options = ["--max-model-len", 2048, "--max-num-seqs", 64]
     with tempfile.TemporaryDirectory() as folder, vllm_serving(
             "chat-model", options, pathlib.Path(folder), "CHAT_VLLM_URL") as server:
@@ -88,7 +92,7 @@ def main() -> None:
         port = urllib.parse.urlsplit(server.url).port
         direct = asyncio.run(perform(port, has_batches=False, seed="direct"))
         print(json.dumps({"router": "direct", **direct}), flush=True)
-        for name, program in {"old program": pathlib.Path(sys.argv[1]), "program": PROGRAM}.items():
+        for name, program in {"old program": old_program, "program": PROGRAM}.items():
             print(json.dumps({"router": name, **measure_node(program, server.url, seed=name)}), flush=True)
 
 

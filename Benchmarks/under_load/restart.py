@@ -70,7 +70,7 @@ async def perform(end: str, seed: int, folder: pathlib.Path) -> Figures:
 
 
 def main() -> None:
-    parser = argparse.ArgumentParser(prog="Benchmarks/restart", description=__doc__)
+    parser = argparse.ArgumentParser(prog="scripts/bench restart", description=__doc__)
     parser.add_argument("--end", nargs="+", choices=ENDS, default=list(ENDS), help="stop is SIGTERM, kill is SIGKILL")
     parser.add_argument("--seed", type=int, default=0, help="picks texts, lengths and arrival times")
     options = parser.parse_args()

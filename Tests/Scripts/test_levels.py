@@ -22,13 +22,13 @@ case $call in *"${FAIL:-NOTHING}"*) echo "FAILED test_x.py::test_y" && exit 1 ;;
 BUSY_FOR_A_SECOND = "#!/usr/bin/env python3\nimport time\nwhile time.process_time() < 1: pass\n"
 CHECKS = ["check-clients", "check-globus", "check-openid", "check-pbs", "check-slurm", "check-tarball",
           "check-vllm"]
-SCRIPTS = [*CHECKS, "docs", "fips-provider", "fuzz", "lint", "real-llm", "released-program", "simulate", "storm"]
+SCRIPTS = [*CHECKS, "bench", "docs", "fips-provider", "fuzz", "lint", "real-llm", "released-program", "simulate",
+           "storm"]
 
 
 @pytest.fixture
 def project(checkout: Checkout) -> Checkout:
-    benchmarks = [f"Benchmarks/{name}" for name in ("budgets", "growth")]
-    for path in [*(f"scripts/{name}" for name in SCRIPTS), *benchmarks, ".build-venv/bin/python"]:
+    for path in [*(f"scripts/{name}" for name in SCRIPTS), ".build-venv/bin/python"]:
         checkout.write_program(path, PART)
     for path in ("Tests/testkit/requirements.txt", ".build-venv/installed", "Tests/Compatibility/ce80511/api.txt"):
         checkout.write(path, "")
@@ -115,11 +115,11 @@ def test_all_installs_what_is_missing(project: Checkout):
 
 def test_only_the_compiler_runs_with_jemalloc(project: Checkout):
     record = '#!/bin/sh\necho "${0##*/} $1: ${LD_PRELOAD:-libc}" >>"$STAND_INS/allocators"\n'
-    for path in (project.stand_ins / "swift", project.root / "Benchmarks/budgets"):
+    for path in (project.stand_ins / "swift", project.root / "scripts/bench"):
         project.write_program(path, record + path.read_text())
     project.run("scripts/test", "--all")
     assert set((project.stand_ins / "allocators").read_text().splitlines()) == {
-        "swift --version: libc", "swift build: libjemalloc.so.2", "swift test: libc", "budgets --program: libc"}
+        "swift --version: libc", "swift build: libjemalloc.so.2", "swift test: libc", "bench budgets: libc"}
 
 
 @pytest.mark.parametrize("level", [[], ["--all"], ["--all", "--job", "meshes"]])
@@ -189,7 +189,7 @@ def test_a_workflow_has_a_job_for_each_listed_name(project: Checkout, workflow: 
 @pytest.mark.parametrize(("arguments", "expected"), [
     (["--long", "fuzzing"], ["fuzz"]),
     (["--long", "unit-tests"], ["build", "test"]),
-    (["--long", "simulate-long/idle", "growth"], ["simulate", "growth", "build"]),
+    (["--long", "simulate-long/idle", "growth"], ["simulate", "bench", "build"]),
     (["--long", "globus"], ["check-globus", "check-globus", "build"]),
     (["--all", "--job", "sources"], ["lint", "python", "python", "python", "build", "test"])])
 def test_a_name_prepares_only_what_it_needs(project: Checkout, arguments: list[str], expected: list[str]):

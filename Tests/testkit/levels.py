@@ -54,7 +54,7 @@ def first_level_needs() -> set[str]:
 def higher_needs() -> set[str]:
     """What any script installs beyond the first level. It is read from the scripts, so that a new need counts too."""
     needs: set[str] = set()
-    for script in [*ROOT.glob("scripts/*"), *ROOT.glob("scripts/levels/*"), *ROOT.glob("Benchmarks/*")]:
+    for script in [*ROOT.glob("scripts/*"), *ROOT.glob("scripts/levels/*")]:
         if script.is_file() and script.suffix in ("", ".sh"):
             text = script.read_text().replace("\\\n", "")
             for words in re.findall(r"^[^#\n]*\b(?:require|try_install|install_\w+_needs) ([\w $-]+)", text, re.M):

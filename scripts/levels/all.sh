@@ -52,7 +52,7 @@ run_steps() { # argument of pytest...
     # These tests mostly wait, in a network of their own.
     in_jobs real-programs begin "real Slurm" scripts/check-slurm -m "not long"
     in_jobs release part "compatibility tests" run_pytest Tests/Compatibility -n 3 --dist loadfile -m "not long"
-    in_jobs release part "budgets" Benchmarks/budgets --program "$MESHNODE"
+    in_jobs release part "budgets" scripts/bench budgets --program "$MESHNODE"
     in_jobs release begin "storm" scripts/storm --seed 1
     in_jobs real-programs part "real clients" scripts/check-clients -m "not long"
     in_jobs release finish "storm"

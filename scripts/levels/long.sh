@@ -47,7 +47,7 @@ run_part() { # name
     compatibility) run_pytest Tests/Compatibility -n 2 -m long ;;
     meshes) run_mesh_tests 3 Tests/Mesh -m long ;;
     ways-and-rules) run_pytest Tests/Mesh/rules/test_ways_and_rules.py ;;
-    growth) Benchmarks/growth --program "$MESHNODE" --size 300 ;;
+    growth) scripts/bench growth --program "$MESHNODE" --size 300 ;;
     fuzzing) scripts/fuzz --seconds 300 ;;
     simulate-*) scripts/simulate --program "$MESHNODE" --all --long --part "${1#simulate-}" ;;
     *) fail "the part \"$1\" has no command" ;;

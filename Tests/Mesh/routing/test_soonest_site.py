@@ -1,4 +1,4 @@
-"""Requests go where they are answered soonest, by waiting prompts and caches. Benchmarks/caches measures the gain."""
+"""Requests go where they are answered soonest, by waiting prompts and caches. `scripts/bench caches` has the gain."""
 
 import concurrent.futures
 
