@@ -2,14 +2,23 @@
 # Runs the parts of scripts/test, keeps their logs, and reports on them. Read it with `.`, after lib.sh.
 
 logs=$PWD/.build-logs
-times=$logs/times
 started=$(date +%s)
 failed_parts=
+total_cpu_seconds=0
+total_passed=0
+total_failed=0
+total_skipped=0
+# The process that draws the line of progress, while there is one.
+watcher=
 
-clear_logs() {
+read_logs() { python3 scripts/read_logs.py "$@"; }
+label() { printf '%-32s' "$1"; }
+
+start_report() {
     rm -rf "$logs"
     mkdir -p "$logs"
-    : >"$times"
+    : >"$logs/failures"
+    say "$(label "")    wall     CPU"
 }
 
 log_of() { printf '%s/%s.log' "$logs" "$(printf '%s' "$1" | tr ' /' '--')"; }
@@ -29,40 +38,36 @@ timed() ( # log command...
     exit "$status"
 )
 
-# Runs a command under a name, shows its output, keeps it in a log, and notes the time taken. The run goes on if it fails.
+# Runs a command under a name, keeps its output in a log, and prints one line about it. The run goes on if it fails.
 part() { # name command...
     name=$1
     shift
-    say ""
-    say "== $name"
-    pipe=$logs/pipe
-    mkfifo "$pipe"
-    tee "$(log_of "$name")" <"$pipe" &
-    copier=$!
+    log=$(log_of "$name")
+    : >"$log"
+    begin_line "$name" "$(date +%s)"
     status=0
-    timed "$(log_of "$name")" "$@" >"$pipe" 2>&1 </dev/null || status=$?
-    wait "$copier"
-    rm -f "$pipe"
-    record "$name" "$status"
+    # In a subshell, or this shell's answer to Ctrl-C would go to the log.
+    # shellcheck disable=SC2094
+    (timed "$log" "$@") >"$log" 2>&1 </dev/null || status=$?
+    end_line "$name" "$status"
 }
 
-# Starts a command beside the parts that follow. `finish` waits for it, and shows the end of its output.
+# Starts a command beside the parts that follow. `finish` waits for it, and prints its line.
 begin() { # name command...
     log=$(log_of "$1")
     shift
+    : >"$log"
     # shellcheck disable=SC2094
     timed "$log" "$@" >"$log" 2>&1 </dev/null &
-    echo "$!" >"$log.pid"
+    echo "$! $(date +%s)" >"$log.process"
 }
 
 finish() { # name
-    say ""
-    say "== $1"
-    log=$(log_of "$1")
+    read -r process since <"$(log_of "$1").process"
+    begin_line "$1" "$since"
     status=0
-    wait "$(cat "$log.pid")" || status=$?
-    if [ "$status" -eq 0 ]; then tail -n 1 "$log" >&2; else tail -n 100 "$log" >&2; fi
-    record "$1" "$status"
+    wait "$process" || status=$?
+    end_line "$1" "$status"
 }
 
 # Runs a command on what all else leaves of the processors. (The compiler sets its own niceness, so `nice` does nothing.)
@@ -72,9 +77,46 @@ when_idle() { # command...
     "$@"
 }
 
-record() { # name status
-    printf '%s\t%s\t%s\n' "$1" "$(cat "$(log_of "$1").usage" 2>/dev/null || echo 0 0)" "$2" >>"$times"
-    [ "$2" -eq 0 ] || failed_parts="${failed_parts:+$failed_parts, }$1"
+# A terminal shows the part's progress. A file gets its name now, and the rest of the line when it ends.
+begin_line() { # name start
+    label "$1" >&2
+    if [ -t 2 ] && [ "${TERM:-dumb}" != dumb ]; then
+        python3 scripts/read_logs.py watch "$(log_of "$1")" "$(label "$1")" "$2" &
+        watcher=$!
+    fi
+}
+
+end_line() { # name status
+    if [ -n "$watcher" ]; then
+        # TERM is lost if it comes while the new process is still this shell, which traps it.
+        kill -KILL "$watcher" 2>/dev/null || :
+        wait "$watcher" 2>/dev/null || :
+        watcher=
+        printf '\r\033[K%s' "$(label "$1")" >&2
+    fi
+    log=$(log_of "$1")
+    read_logs outcome "$log" "$2" >"$log.outcome"
+    read -r passed failed skipped note <"$log.outcome"
+    usage=$(cat "$log.usage" 2>/dev/null || echo 0 0)
+    total_cpu_seconds=$((total_cpu_seconds + ${usage#* }))
+    total_passed=$((total_passed + passed))
+    total_failed=$((total_failed + failed))
+    total_skipped=$((total_skipped + skipped))
+    if [ "$2" -ne 0 ]; then
+        note="FAILED${note:+: $note}"
+        note_failure "$1" "$2"
+    fi
+    printf ' %5d s %5d s%.50s\n' "${usage% *}" "${usage#* }" "${note:+  $note}" >&2
+}
+
+# Failures are printed last, since many a reader sees only the end of the output.
+note_failure() { # name status
+    failed_parts="${failed_parts:+$failed_parts, }$1"
+    log=$(log_of "$1")
+    {
+        printf '\nFAILED: %s (exit %s); its whole output is in %s\n' "$1" "$2" "${log#"$PWD"/}"
+        read_logs failure "$log"
+    } >>"$logs/failures"
 }
 
 has_failed() { case ", $failed_parts," in *", $1,"*) ;; *) return 1 ;; esac; }
@@ -83,48 +125,32 @@ has_failed() { case ", $failed_parts," in *", $1,"*) ;; *) return 1 ;; esac; }
 require_parts() { # name...
     for needed in "$@"; do
         has_failed "$needed" || continue
-        print_results
-        print_failures
-        fail "cannot go on without the part \"$needed\""
+        print_total
+        end_run "cannot go on without the part \"$needed\""
     done
 }
 
-# Each part with its wall time and CPU time, and its test runner's last word.
-print_results() {
+print_total() {
+    printf '%s %5d s %5d s  logs are in %s\n' "$(label total)" "$(($(date +%s) - started))" "$total_cpu_seconds" "${logs#"$PWD"/}" >&2
+}
+
+# Writes what pytest, Swift Testing and `left_out` have reported as not run to a file, each with its reason. Prints the first ones.
+print_skipped_checks() { # lines columns
+    read_logs skipped "$logs"/*.log >"$logs/skipped"
+    head -n "$1" "$logs/skipped" | sed 's/^/  /' | cut -c "1-$2" >&2
+    further=$(($(wc -l <"$logs/skipped") - $1))
+    [ "$further" -le 0 ] || say "  and $further more: see ${logs#"$PWD"/}/skipped"
+}
+
+has_skipped_checks() { [ -s "$logs/skipped" ]; }
+
+# Prints the failures, and the closing line that CI reads. Fails if there is a complaint.
+end_run() { # [complaint]
+    cat "$logs/failures" >&2
     say ""
-    say "$(printf '%-32s %7s %7s' "" wall CPU)"
-    total_cpu_seconds=0
-    while IFS='	' read -r name seconds status; do
-        cpu_seconds=${seconds#* }
-        total_cpu_seconds=$((total_cpu_seconds + cpu_seconds))
-        counts=$(sed -nE 's/^(.*[0-9] (passed|failed|skipped).*) in [0-9.]+s.*/\1/p; s/.*Test run with ([0-9]+ tests).*/\1/p' \
-            "$(log_of "$name")" | tail -n 1)
-        [ "$status" -eq 0 ] || counts="FAILED  $counts"
-        say "$(printf '%-32s %5d s %5d s  %s' "$name" "${seconds% *}" "$cpu_seconds" "$counts")"
-    done <"$times"
-    say "$(printf '%-32s %5d s %5d s' total "$(($(date +%s) - started))" "$total_cpu_seconds")"
-}
-
-# The ten slowest tests of all parts, from pytest's output.
-print_slowest() {
-    say ""
-    say "slowest tests:"
-    sed -nE 's/^([0-9.]+)s (call|setup|teardown) +(.*)$/\1 \3 (\2)/p' "$logs"/*.log | sort -rn | head -n 10 |
-        while read -r seconds test; do say "$(printf '%8.1f s  %s' "$seconds" "$test")"; done
-}
-
-# A reader who sees only the end of the output learns which tests failed.
-print_failures() {
-    while IFS='	' read -r name seconds status; do
-        [ "$status" -ne 0 ] || continue
-        log=$(log_of "$name")
-        say ""
-        say "FAILED: $name (exit $status); its output is in ${log#"$PWD"/}"
-        grep -aE '✘|^(FAILED|ERROR) ' "$log" | cut -c 1-400 | head -n 20 >&2
-    done <"$times"
-}
-
-# Prints what pytest, Swift Testing and `left_out` have reported as not run, each with its reason.
-skipped_checks() {
-    sed -nE 's/^(SKIPPED|LEFT OUT:) //p; s/^.* ((Test|Suite) .* skipped(\.|: .*))$/\1/p' "$logs"/*.log
+    [ $# -eq 0 ] || say "test: $1"
+    closing="$total_passed passed, $total_failed failed"
+    [ "$total_skipped" -eq 0 ] || closing="$closing, $total_skipped skipped"
+    echo "$closing"
+    [ $# -eq 0 ] || exit 1
 }

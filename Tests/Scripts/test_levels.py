@@ -56,7 +56,7 @@ def mesh_call(project: Checkout) -> str:
 
 
 def left_out(output: str) -> str:
-    return output.partition("\nLeft out:\n")[2]
+    return output.partition("\nLeft out:\n")[2].partition("\n\n")[0] + "\n"
 
 
 def test_the_first_level_runs_the_listed_meshes_and_ends_with_what_it_left_out(project: Checkout):
@@ -136,7 +136,7 @@ def test_all_draws_new_cells_and_says_how_to_repeat_them(project: Checkout):
         output = project.run("scripts/test", "--all")
         seed = re.search(r"--cell-seed=\d+", mesh_call(project))[0]
         take_calls(project)
-        project.run(*re.search("the same ones again: (.*)", left_out(output))[1].split())
+        project.run(*re.search("the same ones again:\n(.*)", left_out(output))[1].split())
         assert re.findall(r"--cell-seed=\d+", mesh_call(project)) == [seed]
         take_calls(project)
         seeds.add(seed)
@@ -230,14 +230,14 @@ def test_all_fails_if_anything_is_skipped(project: Checkout, environment: dict[s
 @pytest.mark.parametrize(("failing", "part"), [("Tests/Mesh", "mesh tests"), ("check-slurm -m", "real Slurm")])
 def test_a_failure_is_named_at_the_end_and_the_other_parts_still_run(project: Checkout, failing: str, part: str):
     output = project.run("scripts/test", "--all", status=1, FAIL=failing)
-    assert output.endswith(f"FAILED test_x.py::test_y\ntest: failed: {part}\n")
+    assert output.endswith(f"FAILED test_x.py::test_y\n\ntest: failed: {part}\n0 passed, 1 failed\n")
     assert "check-tarball" in calls(project)
 
 
 @pytest.mark.parametrize(("failing", "failed"), [
     ("storm --storms", "storms-1, storms-2"), ("check-globus", "prepare globus")])
 def test_a_failure_in_one_long_part_does_not_stop_the_others(project: Checkout, failing: str, failed: str):
-    assert project.run("scripts/test", "--long", status=1, FAIL=failing).endswith(f"test: failed: {failed}\n")
+    assert project.run("scripts/test", "--long", status=1, FAIL=failing).splitlines()[-2] == f"test: failed: {failed}"
     assert "storm --seconds" in calls(project)
 
 
@@ -254,3 +254,7 @@ def test_no_mesh_is_started_after_a_failed_build(project: Checkout, level: list[
 
 def test_ctrl_c_ends_the_builds_in_the_background(project: Checkout):
     assert "run this again" in project.interrupt_during_build("scripts/test", "--all")
+
+
+def test_ctrl_c_ends_a_part_in_the_foreground(project: Checkout):
+    assert "run this again" in project.interrupt_during_build("scripts/test", "--long", "unit-tests")

@@ -91,7 +91,8 @@ run_level() { # --list | [--job name] [argument of pytest...]
 print_level_left_out() {
     [ -z "$chosen_job" ] || say "  the jobs other than $chosen_job"
     if [ -n "$cell_seed" ]; then
-        in_jobs meshes say "  most cells of test_ways_and_rules.py; for the same ones again: scripts/test --all --job meshes --cell-seed=$cell_seed -k test_cell"
+        in_jobs meshes say "  most cells of test_ways_and_rules.py; for the same ones again:"
+        in_jobs meshes say "    scripts/test --all --job meshes --cell-seed=$cell_seed -k test_cell"
     else
         say "  the mesh tests that these arguments do not select: $mesh_arguments"
     fi

@@ -33,5 +33,5 @@ print_level_left_out() { # [argument of pytest...]
     else
         say "  the mesh tests that these arguments do not select: $*"
     fi
-    say "  scripts/test --all: all of these, the linters, the tests of functions, scripts and compatibility, simulations, a storm, the release program and its budgets, real Slurm and clients"
+    say "  scripts/test --all: these, linters, compatibility, simulations, budgets, real Slurm and clients"
 }
