@@ -1,7 +1,8 @@
 """Makes a commit a release whose promises are tested, and begins the next version.
 
-The release's program writes its snapshot and a state directory into Tests/Compatibility/COMMIT, where the tests find
-them. That takes a few minutes. scripts/released-program provides the program. If a step fails, nothing changes.
+The release's program writes its snapshot and archives of its stored data into Tests/Compatibility/COMMIT, where the
+tests find them. The previous release loses its snapshot, and keeps its archives. That takes a few minutes, and needs
+root. scripts/released-program provides the program. If a step fails, nothing changes.
 """
 
 from __future__ import annotations
@@ -19,7 +20,7 @@ import subprocess
 import sys
 import tempfile
 
-from releases import HERE, RELEASES, ROOT, commit_time
+from releases import HERE, LAST_RELEASE, RELEASES, ROOT, commit_time
 from version import ReleaseError, Version, raise_version, read_version
 
 NAME_DIGITS = 8
@@ -47,8 +48,8 @@ def find_new_commit(given: str) -> tuple[str, int]:
         raise ReleaseError(f"{HERE / name} exists, but is no complete release: remove it")
     git("merge-base", "--is-ancestor", commit, "HEAD", problem=f"{name} is not part of this branch: merge it first")
     committed_at = int(git("show", "--no-patch", "--format=%ct", commit))
-    if RELEASES and committed_at <= commit_time(RELEASES[-1]):
-        raise ReleaseError(f"{name} is not newer than the last release, {RELEASES[-1]}: name a later commit")
+    if committed_at <= commit_time(LAST_RELEASE):
+        raise ReleaseError(f"{name} is not newer than the last release, {LAST_RELEASE}: name a later commit")
     return name, committed_at
 
 
@@ -89,6 +90,7 @@ def write_folder(name: str, program: str, scratch: pathlib.Path) -> pathlib.Path
     run_step("writing the snapshot", sys.executable, HERE / "write_snapshot.py", scratch / "Sources", folder,
              environment=environment)
     run_step("writing the state directory", sys.executable, HERE / "write_state.py", folder, environment=environment)
+    run_step("writing the folders of labs", sys.executable, HERE / "write_labs.py", folder, environment=environment)
     return folder
 
 
@@ -109,6 +111,9 @@ def install(folder: pathlib.Path, texts: dict[pathlib.Path, str]) -> None:
             original = path.read_text()
             replace(path, text)
             undo.callback(replace, path, original)
+        for path in sorted(HERE.glob("*/*.txt")):
+            set_aside = path.rename(folder.parent / f"{path.parent.name}-{path.name}")
+            undo.callback(set_aside.rename, path)
         folder.rename(HERE / folder.name)
         undo.pop_all()
 
@@ -139,6 +144,7 @@ def add_release(commit: str, next_version: str | None) -> None:
     print(f"{name} is release {old}, and the program is now {new}. Changed:")
     for path in [HERE / name, *texts]:
         print(f"  {path.relative_to(ROOT)}")
+    print("The snapshot of the previous release is removed.")
     if has_later_changes:
         print(f"The section {old} of CHANGELOG.md has changed since {name}: move later entries to {new}.")
     print("Next, build the program, run the tests of Tests/Compatibility, and commit.")

@@ -23,39 +23,21 @@ def pytest_configure(config: pytest.Config) -> None:
 
 
 def pytest_itemcollected(item: pytest.Function) -> None:
-    if "released_programs" in item.fixturenames:
+    if "released" in item.fixturenames:
         item.add_marker(pytest.mark.releases)
-    if item.get_closest_marker("slow_per_release") and item.callspec.params["release"] in releases.RELEASES[1:-1]:
-        item.add_marker(pytest.mark.long)
 
 
 def pytest_collection_finish(session: pytest.Session) -> None:
-    """Obtains the programs before the first test, because a build takes longer than a test may."""
+    """Obtains the program before the first test, because a build takes longer than a test may."""
     is_needed = any(item.get_closest_marker("releases") for item in session.items)
     if is_needed and not session.config.option.collectonly:
-        for release in releases.RELEASES:
-            releases.obtain_program(release)
-
-
-@pytest.fixture(params=releases.RELEASES)
-def release(request: pytest.FixtureRequest) -> str:
-    """Each release's commit. A test that holds for some of them only parametrizes this name itself."""
-    return request.param
+        releases.obtain_program()
 
 
 @pytest.fixture(scope="session")
-def released_programs() -> dict[str, pathlib.Path]:
-    """Each release's program, by its commit. Tests get them only from here, which gives them the marker `releases`."""
-    programs = {}
-    for release in releases.RELEASES:
-        done = releases.obtain_program(release)
-        if done.returncode != 0:
-            pytest.fail(f"no program of release {release}:\n{done.stderr[-4000:]}", pytrace=False)
-        programs[release] = pathlib.Path(done.stdout.removesuffix("\n"))
-    return programs
-
-
-@pytest.fixture
-def released(released_programs: dict[str, pathlib.Path], release: str) -> pathlib.Path:
-    """That release's program."""
-    return released_programs[release]
+def released() -> pathlib.Path:
+    """The last release's program. Tests get it only from here, which gives them the marker `releases`."""
+    done = releases.obtain_program()
+    if done.returncode != 0:
+        pytest.fail(f"no program of release {releases.LAST_RELEASE}:\n{done.stderr[-4000:]}", pytrace=False)
+    return pathlib.Path(done.stdout.removesuffix("\n"))

@@ -4,6 +4,7 @@ import contextlib
 import json
 import os
 import pathlib
+import re
 import signal
 import subprocess
 from collections.abc import Iterator
@@ -76,6 +77,10 @@ class Member:
         body = {"model": model, "messages": [{"role": "user", "content": "Hello."}], "max_tokens": 8, **fields}
         return self.post("/v1/chat/completions", json=body)
 
+    def replicas(self) -> list[str]:
+        """The other replicas that are not away."""
+        return re.findall(r'^meshnode_replica_up{replica="(.*?)"} 1$', self.get("/metrics").text, re.MULTILINE)
+
     def knows(self, site: str, model: str) -> bool:
         """Whether this node sees a model running at a site."""
         models = {entry["id"]: entry["sites"] for entry in self.read("/mesh/catalog")["models"]}
@@ -84,21 +89,24 @@ class Member:
 
 @contextlib.contextmanager
 def federation(folder: pathlib.Path, sites: dict[str, dict], carriers: dict[str, str] | None = None,
-               ) -> Iterator[list[Member]]:
-    """Sites of one node each, admitted and configured, not started.
+               seed: str | None = None) -> Iterator[list[Member]]:
+    """Nodes that are admitted and configured, not started. A name is that of a site with one node, or `SITE/NODE`.
 
     `sites`: what each one's configuration has beside the basics. `carriers`: which site relays connections to another.
+    `seed`: the only site whose address the others are given; by default, each is given all.
     """
     authority = Authority("tests", folder / "ca")
-    admissions = [authority.admission(site) for site in sites]
+    admissions = [authority.admission(site) for site in {name.partition("/")[0] for name in sites}]
     listening = {site: {"api": f"127.0.0.1:{free_port()}", "mesh": f"127.0.0.1:{free_port()}"} for site in sites}
     members = []
-    for site, settings in sites.items():
-        seeds = [listen["mesh"] for other, listen in listening.items() if other != site]
-        settings = {"listen": listening[site], "loops": 1, "health": {"intervalSeconds": 0.5}, **settings}
+    for name, settings in sites.items():
+        site, _, node = name.partition("/")
+        node = node or "n1"
+        seeds = [listen["mesh"] for other, listen in listening.items() if other != name and seed in (None, other)]
+        settings = {"listen": listening[name], "loops": 1, "health": {"intervalSeconds": 0.5}, **settings}
         if carriers and site in carriers:
             settings["carriers"] = [listening[carriers[site]]["mesh"]]
-        path = write_configuration(folder, authority.issue(site, "n1"), "tests", site, "n1", seeds, **settings)
+        path = write_configuration(folder, authority.issue(site, node), "tests", site, node, seeds, **settings)
         tell(path, admissions)
         members.append(Member(site, path))
     try:
@@ -119,4 +127,9 @@ def start_together(programs: dict[Member, pathlib.Path]) -> None:
 def know_each_other(members: list[Member], models: dict[str, str]) -> None:
     """Waits until every node sees the model of each site."""
     wait_for(f"all see {models}", lambda: all(member.knows(*model) for member in members for model in models.items()),
+             KNOWN_SECONDS)
+
+
+def await_replicas(*members: Member) -> None:
+    wait_for("the replicas meet", lambda: all(len(member.replicas()) == len(members) - 1 for member in members),
              KNOWN_SECONDS)

@@ -4,7 +4,6 @@
 """
 
 import contextlib
-import functools
 import json
 import os
 import pathlib
@@ -46,8 +45,6 @@ EXAMPLES = {
 }
 
 
-# The snapshots of the releases have most command lines in common.
-@functools.cache
 def complaint(program: pathlib.Path, line: str) -> str:
     """What the program has against the beginning of a command line; nothing where it is accepted."""
     done = ask(program, *line.split(), UNKNOWN)
@@ -56,8 +53,7 @@ def complaint(program: pathlib.Path, line: str) -> str:
 
 
 def command_names(program: pathlib.Path) -> set[str]:
-    # Programs that refuse `help --all` list every command in `--help`.
-    listing = ask(program, "help", "--all").stdout or ask(program, "--help").stdout
+    listing = ask(program, "help", "--all").stdout
     return set(re.findall(r"^  ([a-z][a-z-]*(?: [a-z][a-z-]*)*)(?=$|  | [A-Z[-])", listing, re.MULTILINE))
 
 
@@ -149,8 +145,6 @@ def exit_codes(program: pathlib.Path, folder: pathlib.Path) -> list[str]:
 
 # Fields of a node's configuration
 
-# The snapshot of each release is compared with it.
-@functools.cache
 def configuration(program: pathlib.Path) -> list[str]:
     """Every field of node.json5, for each kind of backend that has it, and each word of a choice."""
     lines = []
@@ -161,23 +155,6 @@ def configuration(program: pathlib.Path) -> list[str]:
         if re.fullmatch(r'"\w+"(, "\w+")*', entry["allowed"]):
             lines += [f"{entry['field']} = {word}" for word in entry["allowed"].split(", ")]
     return sorted(lines)
-
-
-def is_refused_field(program: pathlib.Path, line: str, file: pathlib.Path) -> bool:
-    """Tries a field, or a word for it, in a configuration. What else is missing there does not matter."""
-    path, _, word = line.removesuffix(" required").partition(" = ")
-    path, _, kind = path.partition(" with kind: ")
-    *parents, name = path.split(".")
-    # `null` stands for no value: a field that is known is left out.
-    value: object = {name.removesuffix("[]"): json.loads(word or "null")}
-    if kind:
-        value["kind"] = json.loads(kind)
-    for parent in reversed(parents):
-        value = {parent.removesuffix("[]"): [value] if parent.endswith("[]") else value}
-    file.write_text(json.dumps(value))
-    problems = {entry["field"]: entry["message"] for entry in json.loads(ask(program, "check", "--json", file).stdout)}
-    message = problems.get(path.replace("[]", "[0]"), "")
-    return message.startswith("unknown key") or bool(word) and message.startswith("found")
 
 
 # Routes, fields and parameters of /openapi.json

@@ -31,8 +31,8 @@ class Site:
     is_authority: bool = True
     is_revoked: bool = False
     offers_model: bool = True
-    #: Whether the copy of the settings is there that says what `leave` has to offer again.
-    knows_former_offer: bool = True
+    #: Whether it offered its model before it joined, which `leave` brings back.
+    had_offer: bool = True
     keys: dict[str, str] = dataclasses.field(default_factory=dict)
     removed_keys: list[str] = dataclasses.field(default_factory=list)
     #: The labs that it has linked, by their federations' names at that time.
@@ -79,15 +79,17 @@ class Walk:
         for site in self.sites:
             yield self.remove_person if site.keys else self.add_person, [site]
             yield self.rename, [site]
-            yield self.restore if site.is_upgraded else self.upgrade, [site]
-            if site.is_upgraded and (self.fellows(site) or not site.is_authority):
+            yield self.restore, [site]
+            if not site.is_upgraded:
+                yield self.upgrade, [site]
+            if self.fellows(site) or not site.is_authority:
                 yield self.leave, [site]
         for site, other in itertools.permutations(self.sites, 2):
             if site.is_authority and other in self.fellows(site):
                 yield self.revoke, [site, other]
             if not (site.is_authority and other.is_authority) or other.federation in site.links:
                 continue
-            if not self.fellows(site) and other.is_upgraded:
+            if not self.fellows(site):
                 yield self.join, [site, other]
             if site.federation not in other.links:
                 yield self.link, [site, other]
@@ -109,7 +111,7 @@ class Walk:
         """Sometimes kills a command and its node, and starts the node. Returns true if the command ends first."""
         call, last = self.random.choice(KILL_POINTS)
         count = self.random.randint(1, last)
-        if self.random.random() >= KILL_SHARE or not site.is_upgraded:
+        if self.random.random() >= KILL_SHARE:
             return False
         if not site.lab.interrupt(call, count, *command, stdin=stdin):
             return True
@@ -134,9 +136,6 @@ class Walk:
 
     def rename(self, site: Site) -> None:
         self.run(site, "hostname", f"name{next(self.numbers)}.example.org")
-        if not site.is_upgraded and not site.is_authority:
-            # The release overwrites the copy.
-            site.knows_former_offer = False
 
     def upgrade(self, site: Site) -> None:
         site.lab.program = PROGRAM
@@ -164,12 +163,10 @@ class Walk:
         self.cut_power(guest, *command, stdin=invitation)
         if guest.lab.federation != host.federation:
             guest.lab.run(*command, stdin=invitation)
-        if not guest.is_upgraded:
-            guest.lab.restart()
         guest.federation = host.federation
         guest.name = name
         guest.is_authority = False
-        guest.knows_former_offer = guest.offers_model
+        guest.had_offer = guest.offers_model
         guest.offers_model &= offers_model
 
     def leave(self, site: Site) -> None:
@@ -178,14 +175,14 @@ class Walk:
         self.cut_power(site, *command)
         report = json.loads(site.lab.run(*command))
         assert report["left"] == site.federation
-        if any(other.is_upgraded and (site.is_authority or other.is_authority) for other in fellows):
+        if any(site.is_authority or other.is_authority for other in fellows):
             assert "toRevoke" not in report
         else:
             for other in fellows:
                 other.missed.add(site.lab.name)
         site.federation = report["federation"]
         site.name = report["site"]
-        site.offers_model |= site.knows_former_offer and not site.is_authority
+        site.offers_model |= site.had_offer and not site.is_authority
         site.is_authority = True
         site.is_revoked = False
         site.missed.clear()
@@ -223,11 +220,7 @@ class Walk:
             assert lab.ask(key=key).status_code == 200
         for key in site.removed_keys:
             assert lab.ask(key=key).status_code == 401
-        if site.is_upgraded:
-            wait_for(f"{site} has no false finding", lambda: self.check_findings(site), SECONDS)
-        for other in self.linked(site):
-            if other.offers_model and not other.is_upgraded:
-                self.load_model(other, site)
+        wait_for(f"{site} has no false finding", lambda: self.check_findings(site), SECONDS)
         for other in [site, *self.fellows(site), *self.linked(site)]:
             if other is site or other.offers_model:
                 lab.use_model_of(other.lab)
@@ -235,19 +228,13 @@ class Walk:
         rows = lab.request("/v1/usage?by=model").json()["rows"]
         assert sum(row["requests"] for row in rows) == site.answers, f"{site}: {site.answers} answers, but {rows}"
 
-    def load_model(self, owner: Site, guest: Site) -> None:
-        """The release loads no model for a linked site, so one of its own users does."""
-        owner.lab.use_model_of(owner.lab)
-        owner.answers += 1
-        wait_for(f"{guest} sees the model run", lambda: owner.lab.model in guest.lab.offers(("running",)), SECONDS)
-
     def check_findings(self, site: Site) -> bool:
         findings = site.lab.findings()
         up = [other.federation for other in self.linked(site)]
         required = [f"the link with {federation} is down" for federation in site.links if federation not in up]
         required += ["is no longer a member"] * site.is_revoked
         lost = [other.lab.model for other in self.sites if site.is_revoked and other is not site]
-        mixed = ["nodes run"] * any(not other.is_upgraded for other in self.fellows(site))
+        mixed = ["nodes run"] * any(other.is_upgraded != site.is_upgraded for other in self.fellows(site))
         allowed = [*required, *lost, *mixed, *site.missed]
         assert all(any(part in finding for finding in findings) for part in required), findings
         assert all(any(part in finding for part in allowed) for finding in findings), findings

@@ -102,13 +102,17 @@ def shifted_clock(folder: pathlib.Path, shift_seconds: int) -> dict[str, str]:
     return {**Clock(folder, shift_seconds).environment, "TZ": "UTC"}
 
 
+def extract(archive: pathlib.Path, folder: pathlib.Path) -> None:
+    folder.mkdir(parents=True, exist_ok=True)
+    subprocess.run(["tar", "--no-same-owner", "-xzf", archive, "-C", folder], check=True)
+
+
 def unpack(release: str, folder: pathlib.Path, **addresses: str) -> tuple[pathlib.Path, dict]:
     """The node's folder and its `made.json`. `addresses` replace those of the servers that the node knew.
 
     A server without a replacement is away.
     """
-    folder.mkdir(parents=True, exist_ok=True)
-    subprocess.run(["tar", "--no-same-owner", "-xzf", HERE / release / "state.tar.gz", "-C", folder], check=True)
+    extract(HERE / release / "state.tar.gz", folder)
     directory = folder / f"state-{release}/node"
     made = (MADE_BY_CE80511 if release == "ce80511" else {}) | json.loads((directory / "made.json").read_text())
     configuration = directory / "node.json5"
@@ -137,11 +141,16 @@ def listening_address(configuration: pathlib.Path, name: str) -> str:
     return re.search(rf'\b{name}"?: "([0-9.:]+)"', configuration.read_text())[1]
 
 
-def resume_jobs(made: dict, cluster: Cluster, mesh_address: str, environment: dict[str, str]) -> None:
-    """Runs the scripts that the release wrote. Nothing in them changes but the node's port."""
+def resume_jobs(made: dict, cluster: Cluster, mesh_addresses: dict[str, str], environment: dict[str, str]) -> None:
+    """Runs the scripts that the release wrote. Nothing in them changes but the nodes' ports.
+
+    `mesh_addresses` has the nodes' new addresses, under their names in `MESH_ADDRESSES`.
+    """
     def redirected(script: str) -> str:
-        old, new = (address.partition(":")[2] for address in (MESH_ADDRESSES["site-a"], mesh_address))
-        return script.replace(f'"port":{old}', f'"port":{new}')
+        for name, mesh_address in mesh_addresses.items():
+            old, new = (address.partition(":")[2] for address in (MESH_ADDRESSES[name], mesh_address))
+            script = script.replace(f'"port":{old}', f'"port":{new}')
+        return script
 
     cluster.fix_job_keys()
     for job in made.get("clusterJobs", []):
@@ -171,7 +180,7 @@ def restored(release: str, folder: pathlib.Path) -> Iterator[Restored]:
         environment = shifted_clock(folder, shift_seconds)
         with (httpx.Client(base_url=f"http://{listening_address(configuration, 'api')}", timeout=60) as client,
               contextlib.closing(Cluster(folder / "cluster")) as cluster):
-            resume_jobs(made, cluster, listening_address(configuration, "mesh"), environment)
+            resume_jobs(made, cluster, {"site-a": listening_address(configuration, "mesh")}, environment)
             with serving(configuration, environment | cluster.environment) as (process, log):
                 yield Restored(
                     folder=directory, client=client, made=made, shift_seconds=shift_seconds if environment else 0,

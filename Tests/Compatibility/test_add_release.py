@@ -26,6 +26,7 @@ meshnode (1.9.0-1) unstable; urgency=medium
 
  -- Ada <ada@example.org>  Thu, 31 Dec 2020 00:00:00 +0000
 """
+PREVIOUS = "Tests/Compatibility/00000000"
 FILES = {
     ".gitignore": ".build-venv\n__pycache__\n",
     SOURCE: 'static let text = "1.9.0"\nstatic let date = "2020-12-31"\n',
@@ -42,6 +43,10 @@ sources, folder = map(pathlib.Path, sys.argv[1:])
 (folder / "environment.txt").write_text((sources.parent / "{SOURCE}").read_text())
 sys.exit(os.environ["FAIL"] == "snapshot")
 """,
+    "Tests/Compatibility/write_labs.py": 'import os, sys; sys.exit(os.environ["FAIL"] == "labs")',
+    f"{PREVIOUS}/release.json": '{"version": "1.8.0", "committedAt": 1}',
+    f"{PREVIOUS}/state.tar.gz": "",
+    f"{PREVIOUS}/api.txt": "GET /v1/models\n",
     "Tests/Compatibility/write_state.py": """
 import os, pathlib, signal, sys
 pathlib.Path(sys.argv[1], "state.tar.gz").write_text(os.environ["MESHNODE"])
@@ -131,6 +136,7 @@ def test_a_release_is_written_and_the_version_raised(checkout: Checkout):
     assert json.loads(checkout.read(f"{folder}/release.json"))["version"] == "1.9.0"
     assert checkout.read(f"{folder}/environment.txt") == FILES[SOURCE]
     assert checkout.read(f"{folder}/state.tar.gz") == str(checkout.folder / "meshnode")
+    assert {path.name for path in (checkout.root / PREVIOUS).iterdir()} == {"release.json", "state.tar.gz"}
     source = checkout.read(SOURCE)
     assert '"1.10.0"' in source and "// Later." in source and "2020-12-31" not in source
     assert checkout.read("CHANGELOG.md") == "# Changes\n\n## 1.10.0\n\n## 1.9.0\n\n- Tables.\n"
@@ -154,7 +160,7 @@ def test_releases_are_found_in_their_order_and_only_once(checkout: Checkout):
     checkout.set_program("2.0.0")
     checkout.write("CHANGELOG.md", checkout.read("CHANGELOG.md").replace("## 2.0.0\n", "## 2.0.0\n\n- Later.\n"))
     assert "move later entries to 2.1.0" in checkout.add(second)
-    assert checkout.releases() == [first, second]
+    assert checkout.releases() == ["00000000", first, second]
 
 
 @pytest.mark.parametrize("arguments, failure, words", [
@@ -164,7 +170,8 @@ def test_releases_are_found_in_their_order_and_only_once(checkout: Checkout):
     (["HEAD"], "program", "obtaining the program failed"),
     (["HEAD"], "snapshot", "writing the snapshot failed"),
     (["HEAD"], "state", "writing the state directory failed"),
-    # The very last step fails, when the version is raised already.
+    (["HEAD"], "labs", "writing the folders of labs failed"),
+    # The very last step fails, when the version is raised and the previous snapshot is gone already.
     (["HEAD"], "taken", "not empty"),
 ])
 def test_a_failure_changes_nothing(checkout: Checkout, arguments: list[str], failure: str, words: str):

@@ -1,6 +1,6 @@
-"""What the manual says about a downgrade holds for the programs of the releases.
+"""What the manual says about a downgrade holds for the last release.
 
-Each row of its table names the last release that refuses a setting, so the rows stay true after scripts/add-release.
+Each row of its table names the release that refuses a setting. Only the rows of the last release are tried.
 """
 
 import json
@@ -9,29 +9,26 @@ import re
 from typing import NamedTuple
 
 import interfaces
-import pytest
 from federations import federation
-from releases import HERE, RELEASES
+from releases import HERE, LAST_RELEASE
 
 from testkit.manual.pages import PAGES
 from testkit.rigs.harness import PROGRAM
 
 SECTION = PAGES["docs/operate/backup.md"].text.partition("\n## Downgrade\n")[2].partition("\n## ")[0]
-#: The last commit of each version, oldest first.
-COMMITS = {json.loads((HERE / release / "release.json").read_text())["version"]: release for release in RELEASES}
-LAST_VERSION = list(COMMITS)[-1]
+LAST_VERSION = json.loads((HERE / LAST_RELEASE / "release.json").read_text())["version"]
 #: The parts of a field's description that a mere rewording keeps: choices, numbers, and patterns such as `[?QUERY]`.
 VALUE_RULE = re.compile(r'"\w+"|\d+(?:[,.]\d+)*|\[\S+\]')
 
 
 class Row(NamedTuple):
-    version: str
     field: str
     #: An example in JSON, or nothing if the field itself is refused.
     value: str
 
 
-ROWS = [Row(*row) for row in re.findall(r"^\| ([\d.]+) \| `(.+?)` \|[^`\n]*(?:`(.+?)`)?", SECTION, re.MULTILINE)]
+ROW = rf"^\| {re.escape(LAST_VERSION)} \| `(.+?)` \|[^`\n]*(?:`(.+?)`)?"
+ROWS = [Row(*row) for row in re.findall(ROW, SECTION, re.MULTILINE)]
 
 
 def listed_fields(program: pathlib.Path) -> list[dict]:
@@ -53,26 +50,24 @@ def refuses(program: pathlib.Path, row: Row, file: pathlib.Path) -> bool:
     return any(problem["field"].replace("[0]", "") == row.field.replace("[]", "") for problem in problems)
 
 
-@pytest.mark.parametrize("row", ROWS, ids=lambda row: row.field)
-def test_a_listed_setting_is_refused_only_by_the_release(released_programs: dict, row: Row, tmp_path: pathlib.Path):
-    assert refuses(released_programs[COMMITS[row.version]], row, tmp_path / "node.json5")
-    assert not refuses(PROGRAM, row, tmp_path / "node.json5")
+def test_the_listed_settings_are_refused_only_by_the_release(released: pathlib.Path, tmp_path: pathlib.Path):
+    for row in ROWS:
+        assert refuses(released, row, tmp_path / "node.json5"), row
+        assert not refuses(PROGRAM, row, tmp_path / "node.json5"), row
 
 
-@pytest.mark.parametrize("release", RELEASES[-1:])
 def test_every_new_setting_and_value_is_listed(released: pathlib.Path):
     def rules(program: pathlib.Path) -> set[tuple[str, str]]:
         return {(entry["field"], part) for entry in listed_fields(program)
                 for part in ["", *VALUE_RULE.findall(" ".join([entry["allowed"], *entry["with"]]))]}
 
-    listed = {row.field for row in ROWS if row.version == LAST_VERSION}
+    listed = {row.field for row in ROWS}
     changed = {field for field, _ in rules(PROGRAM) - rules(released)}
     # The row of a new section stands for its fields.
     missing = [field for field in changed if not any(re.match(rf"{re.escape(name)}($|[.[])", field) for name in listed)]
     assert not missing, f'add rows for {LAST_VERSION} to "Downgrade" in docs/operate/backup.md: {sorted(missing)}'
 
 
-@pytest.mark.parametrize("release", RELEASES[-1:])
 def test_the_last_release_starts_again_after_the_restores_it_prints(released: pathlib.Path, tmp_path: pathlib.Path):
     restored = []
     with federation(tmp_path, {"alpha": {}}) as [node]:

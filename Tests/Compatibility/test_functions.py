@@ -1,4 +1,4 @@
-"""The Globus Compute functions that a release has registered stay in use, and work with what today's node sends."""
+"""The Globus Compute functions that the last release has registered stay in use, and work with today's node."""
 
 import concurrent.futures
 import contextlib
@@ -18,7 +18,6 @@ from testkit.rigs.nodes import TOKENS
 from testkit.stand_ins.globus_emulation import CLIENT, ENDPOINT, SECRET, emulation
 
 SECONDS = 90
-WITHOUT_JOBS = ("ce80511", "7408211")
 JOB_MODEL = {"id": "job", "backend": {"kind": "globusCompute", "style": "job", "endpoint": ENDPOINT}}
 SHARED_JOB = {"name": "a100", "scheduler": "globusCompute", "endpoint": ENDPOINT, "gpus": 1}
 SHARED_MODEL = {"id": "shared", "backend": {"kind": "job", "sharedJob": "a100"}}
@@ -27,9 +26,8 @@ SHARED_MODEL = {"id": "shared", "backend": {"kind": "job", "sharedJob": "a100"}}
 class Site:
     """One node that uses every function of a release, and the emulation of Globus."""
 
-    def __init__(self, stack, folder, release, released):
+    def __init__(self, stack, folder, released):
         self.released, self.files = released, folder.resolve() / "files"
-        self.has_jobs = release not in WITHOUT_JOBS
         stub = stack.enter_context(contextlib.closing(Stub()))
         cluster = stack.enter_context(contextlib.closing(Cluster(folder / "cluster")))
         command = ["job-server", "{socket}", "--name"]
@@ -44,7 +42,7 @@ class Site:
                    "services": dict.fromkeys(("auth", "groups", "compute"), self.globus.url)}
         tasks = {"kind": "globusCompute", "endpoint": ENDPOINT, "server": {"url": f"http://127.0.0.1:{stub.port}"},
                  "status": {"endpoint": ENDPOINT}, "batch": {"directories": [f"{self.files}/{{username}}"]}}
-        models = [{"id": CHAT_MODEL, "backend": tasks}, *([JOB_MODEL] if self.has_jobs else [])]
+        models = [{"id": CHAT_MODEL, "backend": tasks}, JOB_MODEL]
         [self.node] = stack.enter_context(federation(folder, {"gpu": {"models": models, "globusCompute": compute}}))
 
     def register_as_released(self, *options):
@@ -79,15 +77,14 @@ class Site:
 
 
 @pytest.fixture
-def site(released_programs, release, tmp_path):
+def site(released, tmp_path):
     with contextlib.ExitStack() as stack:
-        yield Site(stack, tmp_path, release, released_programs[release])
+        yield Site(stack, tmp_path, released)
 
 
-def test_a_node_works_with_a_releases_functions_until_the_operator_renews_them(site, release):
+def test_a_node_works_with_a_releases_functions_until_the_operator_renews_them(site):
     old = site.register_as_released()
-    assert set(old) >= {"meshnode_inference", "meshnode_status", "meshnode_batch"}
-    assert ("meshnode_jobs" in old) == site.has_jobs
+    assert set(old) == {"meshnode_inference", "meshnode_status", "meshnode_batch", "meshnode_jobs"}
     change(site.node.configuration, lambda fields: fields["globusCompute"].update(requestsPerTenSeconds=500))
     site.node.start(PROGRAM)
 
@@ -95,19 +92,14 @@ def test_a_node_works_with_a_releases_functions_until_the_operator_renews_them(s
         checking = pool.submit(site.check)
         wait_for("a stream", lambda: site.node.chat(CHAT_MODEL, stream=True).text.endswith("[DONE]\n\n"), SECONDS)
         assert [line["response"]["status_code"] for line in site.run_batch()] == [200]
-        if site.has_jobs:
-            wait_for("a job answers", lambda: site.node.chat("job").is_success, SECONDS)
+        wait_for("a job answers", lambda: site.node.chat("job").is_success, SECONDS)
     checked = checking.result()
     assert checked.returncode == 0, checked
     assert site.registrations() == len(old)
-    assert ("keeping users from each other's files" in site.status()) == (release == "ce80511")
+    assert "globus register" not in site.status()
 
     for name, new in register(site.node.configuration).items():
-        if name in old:
-            has_changed = site.source(new["id"]) != site.source(old[name])
-            notice = f"{name} stays in use"
-            assert new["new"] == (notice in site.node.log.read_text()) == (notice in checked.stderr) == has_changed
-    assert "needs a newer" not in site.status()
+        assert new["new"] == (site.source(new["id"]) != site.source(old[name])), name
 
 
 def test_a_releases_public_function_stays_on_offer_to_other_sites(site):
@@ -119,29 +111,7 @@ def test_a_releases_public_function_stays_on_offer_to_other_sites(site):
     assert site.registrations() == len(old)
 
 
-@pytest.mark.parametrize("release", ["f4750146"])
-def test_a_shared_job_says_that_it_needs_a_newer_function(site):
-    site.register_as_released()
-
-    def share(fields):
-        fields.update(models=[SHARED_MODEL], sharedJobs=[SHARED_JOB])
-        fields["globusCompute"].update(requestsPerTenSeconds=500)
-
-    change(site.node.configuration, share)
-    site.node.start(PROGRAM)
-    problem = "it needs a newer meshnode_jobs for shared jobs"
-    checked = site.check()
-    assert checked.returncode == 1 and "run meshnode globus register" in checked.stdout
-    assert all(problem in text for text in (checked.stdout, site.status(), site.node.log.read_text()))
-    assert "needs a newer meshnode_jobs" in site.node.chat("shared").text
-
-    register(site.node.configuration)
-    assert problem not in site.status()
-    wait_for("the shared job answers", lambda: site.node.chat("shared").is_success, SECONDS)
-
-
-@pytest.mark.parametrize("release", ["28bc51b4"])
-def test_a_shared_job_needs_a_newer_function_only_for_gpu_settings(site, tmp_path):
+def test_a_shared_job_works_with_the_releases_function(site):
     old = site.register_as_released()
 
     def share(fields):
@@ -151,6 +121,4 @@ def test_a_shared_job_needs_a_newer_function_only_for_gpu_settings(site, tmp_pat
     change(site.node.configuration, share)
     site.node.start(PROGRAM)
     wait_for("the shared job answers", lambda: site.node.chat("shared").is_success, SECONDS)
-    change(tmp_path / "cluster/a100.json", lambda fields: fields.update(gpuCheck="true"))
-    assert "gpuCheck needs a newer meshnode_jobs" in site.check().stdout
     assert site.registrations() == len(old)

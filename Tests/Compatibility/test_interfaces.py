@@ -1,6 +1,6 @@
-"""What a release offered to users, scripts and dashboards is still there: a new name is fine, a lost one is a break.
+"""What the last release offered to users, scripts and dashboards is still there: a new name is fine, a lost one is not.
 
-Each release has its names in a folder. What the program no longer lists is tried, so that a hidden alias counts.
+The release has its names in a folder. `removed.txt` in it lists, one by one, those that were removed on purpose.
 """
 
 import pathlib
@@ -9,12 +9,13 @@ from collections.abc import Iterator
 
 import interfaces
 import pytest
-from federations import ROLES, Member
+from federations import Member
+from releases import HERE, LAST_RELEASE
 
 from testkit.rigs.harness import PROGRAM, ROOT, run
 from testkit.rigs.nodes import TOKENS
 
-HERE = pathlib.Path(__file__).parent
+SNAPSHOT = HERE / LAST_RELEASE
 
 
 @pytest.fixture(scope="module")
@@ -23,13 +24,19 @@ def members(tmp_path_factory: pytest.TempPathFactory) -> Iterator[list[Member]]:
         yield running
 
 
-@pytest.fixture(scope="module")
-def exit_codes(tmp_path_factory: pytest.TempPathFactory) -> list[str]:
-    return interfaces.exit_codes(PROGRAM, tmp_path_factory.mktemp("exit-codes"))
+def removed() -> list[tuple[str, str]]:
+    """The lines of `removed.txt`, each of which names a file of the snapshot and one of its lines: `metrics: LINE`."""
+    path = SNAPSHOT / "removed.txt"
+    lines = path.read_text().splitlines() if path.exists() else []
+    return [tuple(line.split(": ", 1)) for line in lines if line and not line.startswith("#")]
 
 
-def snapshot(release: str, name: str) -> list[str]:
-    return (HERE / release / f"{name}.txt").read_text().splitlines()
+def snapshot(name: str) -> list[str]:
+    """The lines that must still hold."""
+    gone = {line for file, line in removed() if file == name}
+    lines = (SNAPSHOT / f"{name}.txt").read_text().splitlines()
+    assert gone <= set(lines), f"removed.txt has lines that {name}.txt lacks"
+    return [line for line in lines if line not in gone]
 
 
 def expect_none(**lost: list[str]) -> None:
@@ -53,8 +60,8 @@ def newly_required(released: list[str], current: list[str]) -> list[str]:
     return [line for line in current if line.endswith(" required") and line not in released and parent(line) in parents]
 
 
-def test_commands_and_options(release: str):
-    expect_none(refused=interfaces.refused_commands(PROGRAM, snapshot(release, "commands")))
+def test_commands_and_options():
+    expect_none(refused=interfaces.refused_commands(PROGRAM, snapshot("commands")))
 
 
 def test_commands_can_be_listed_for_the_next_snapshot(released: pathlib.Path):
@@ -63,52 +70,39 @@ def test_commands_can_be_listed_for_the_next_snapshot(released: pathlib.Path):
     assert names >= interfaces.command_names(released) >= {"serve", "federation join"}
 
 
-def test_exit_codes(release: str, exit_codes: list[str]):
-    expect_none(no_longer=[line for line in snapshot(release, "exit-codes") if line not in exit_codes])
+def test_exit_codes(tmp_path: pathlib.Path):
+    current = interfaces.exit_codes(PROGRAM, tmp_path)
+    expect_none(no_longer=[line for line in snapshot("exit-codes") if line not in current])
 
 
-def test_configuration(release: str, tmp_path: pathlib.Path):
-    released, current = snapshot(release, "configuration"), interfaces.configuration(PROGRAM)
+def test_configuration():
+    released, current = snapshot("configuration"), interfaces.configuration(PROGRAM)
     listed = {optional(line) for line in current}
-    unlisted = [line for line in released if not {optional(line), line.partition(" with kind: ")[0]} & listed]
-    file = tmp_path / "node.json5"
-    expect_none(refused=[line for line in unlisted if interfaces.is_refused_field(PROGRAM, line, file)],
-                newly=newly_required(released, current))
+    lost = [line for line in released if not {optional(line), line.partition(" with kind: ")[0]} & listed]
+    expect_none(lost=lost, newly=newly_required(released, current))
 
 
-def test_api(release: str, members: list[Member]):
-    """A field that has got a new name stays in the description, as deprecated."""
-    released, current = snapshot(release, "api"), interfaces.api(members[0].read("/openapi.json"))
+def test_api(members: list[Member]):
+    released, current = snapshot("api"), interfaces.api(members[0].read("/openapi.json"))
     described = {optional(line) for line in current}
-
-    def route(line: str) -> str:
-        return " ".join(line.split(" ")[:2])
-
-    def is_answered(line: str) -> bool:
-        method, path = line.split(" ")
-        answer = members[0].client.request("PATCH", re.sub("{.*?}", "x", path), headers=ROLES["operator"])
-        return answer.status_code == 405 and method in answer.headers["allow"].split(", ")
-
-    unlisted = [line for line in released if optional(line) not in described]
-    expect_none(lost_route=[line for line in unlisted if line == route(line) and not is_answered(line)],
-                lost_field=[line for line in unlisted if route(line) in described],
-                newly=newly_required(released, current))
+    lost = [line for line in released if optional(line) not in described]
+    expect_none(lost=lost, newly=newly_required(released, current))
 
 
-def test_metrics(release: str, members: list[Member]):
+def test_metrics(members: list[Member]):
     def parts(line: str) -> tuple[str, set[str]]:
         name, _, labels = line.removesuffix("}").partition("{")
         return name, set(labels.split(",")) - {""}
 
     current = dict(map(parts, interfaces.metrics([member.get("/metrics").text for member in members])))
-    lost = [line for line in snapshot(release, "metrics")
+    lost = [line for line in snapshot("metrics")
             for name, labels in [parts(line)] if name not in current or not labels <= current[name]]
     expect_none(lost=lost)
 
 
-def test_environment_variables(release: str):
+def test_environment_variables():
     text = interfaces.sources_text(ROOT / "Sources")
-    expect_none(no_longer_read=[name for name in snapshot(release, "environment") if f'"{name}"' not in text])
+    expect_none(no_longer_read=[name for name in snapshot("environment") if f'"{name}"' not in text])
 
 
 def test_environment_variables_by_their_effect(members: list[Member], tmp_path: pathlib.Path):

@@ -1,38 +1,16 @@
-"""A node of ce80511 knows neither OpenID providers nor retired models (docs/reference/versions.md, "Older nodes")."""
+"""Users of OpenID providers and retired models, between a node of the last release and this program."""
 
 import contextlib
 import pathlib
 
-import pytest
 from federations import federation, know_each_other, start_together
-from releases import RELEASES
 
 from testkit.inference.stub import CHAT_MODEL, Stub
 from testkit.rigs.harness import PROGRAM
 from testkit.stand_ins.issuer_stub import IssuerStub
 
 
-@pytest.mark.parametrize("release", ["ce80511"])
-def test_the_release_serves_such_users_and_gets_no_retired_model(released: pathlib.Path, tmp_path: pathlib.Path):
-    with contextlib.closing(Stub()) as stub, IssuerStub("north.example") as issuer:
-        backend = {"kind": "openai", "url": f"http://127.0.0.1:{stub.port}/v1", "upstreamModel": CHAT_MODEL}
-        sites = {
-            "old": {"models": [{"id": "named", "backend": backend, "access": {"users": [f"{issuer.url}#1"]}}]},
-            "new": {"authentication": {"issuers": [issuer.configuration("north")]},
-                    "models": [{"id": "ending", "backend": backend, "retires": "2999-01-01"},
-                               {"id": "ended", "backend": backend, "retires": "2020-01-01"}]}}
-        with federation(tmp_path, sites) as (old, new):
-            start_together({old: released, new: PROGRAM})
-            know_each_other([old, new], {"old": "named", "new": "ending"})
-            body = {"model": "named", "messages": [{"role": "user", "content": "Hello."}]}
-            for entry, subject, status in [(new, "1", 200), (new, "2", 403), (old, "1", 401)]:
-                headers = {"Authorization": f"Bearer {issuer.token(sub=subject, groups=['physics'])}"}
-                assert entry.client.post("/v1/chat/completions", json=body, headers=headers).status_code == status
-            assert old.chat("ending").is_success and old.chat("ended").is_error
-
-
-@pytest.mark.parametrize("release", RELEASES[1:])
-def test_a_later_release_accepts_such_users_and_follows_a_successor(released: pathlib.Path, tmp_path: pathlib.Path):
+def test_the_release_accepts_such_users_and_follows_a_successor(released: pathlib.Path, tmp_path: pathlib.Path):
     with contextlib.closing(Stub()) as stub, IssuerStub("north.example") as issuer:
         backend = {"kind": "openai", "url": f"http://127.0.0.1:{stub.port}/v1", "upstreamModel": CHAT_MODEL}
         sites = {
@@ -73,18 +51,3 @@ def test_the_release_admits_no_more_than_before(released: pathlib.Path, tmp_path
             block = {"kind": "user", "subject": "bob@anl.example", "reason": "a test"}
             old.post("/mesh/blocks", "operator", json=block).raise_for_status()
             assert ask("open", "bob@anl.example") == 403
-
-
-@pytest.mark.parametrize("release", ["7408211"])
-def test_the_release_cannot_give_two_accounts_one_name_here(released: pathlib.Path, tmp_path: pathlib.Path):
-    with contextlib.closing(Stub()) as stub, IssuerStub("lab.example") as issuer:
-        backend = {"kind": "openai", "url": f"http://127.0.0.1:{stub.port}/v1", "upstreamModel": CHAT_MODEL}
-        sites = {"old": {"authentication": {"issuers": [issuer.configuration("own", usernameClaim="login")]}},
-                 "new": {"models": [{"id": "m", "backend": backend, "access": {"users": ["alice@lab.example"]}}]}}
-        with federation(tmp_path, sites) as (old, new):
-            start_together({old: released, new: PROGRAM})
-            know_each_other([old, new], {"new": "m"})
-            body = {"model": "m", "messages": [{"role": "user", "content": "Hello."}]}
-            for name, status in [("alice", 200), ("alice@lab.example", 403)]:
-                headers = {"Authorization": f"Bearer {issuer.token(sub=name, login=name)}"}
-                assert old.client.post("/v1/chat/completions", json=body, headers=headers).status_code == status

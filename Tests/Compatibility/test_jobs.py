@@ -8,13 +8,13 @@ import subprocess
 import httpx
 import pytest
 from cluster import SHARED_JOB, Cluster, job_model, tenant_model
-from federations import federation, know_each_other, start_together
-from releases import RELEASES
+from federations import await_replicas, federation, know_each_other, start_together
 
 from testkit.processes import free_port, wait_for
 from testkit.rigs.harness import PROGRAM, run
 from testkit.rigs.job_sites import SECONDS, Sites, model
 from testkit.rigs.nodes import TOKENS, write_configuration
+from testkit.rigs.replicas import write_secret
 
 
 def test_a_released_node_uses_an_attached_server(released, tmp_path):
@@ -37,7 +37,6 @@ def test_a_released_node_uses_an_attached_server(released, tmp_path):
         assert wait_for("it is answered", ask, SECONDS).json()["choices"][0]["message"]["content"] == "server Hi."
 
 
-@pytest.mark.parametrize("release", RELEASES[2:])
 def test_a_running_job_keeps_serving_across_an_upgrade(released, tmp_path):
     """Only a user of the other site has asked for it, so nothing but the stored demand keeps it."""
     sites = {"gpu": {"models": [job_model("m", sites=["*"]), job_model("unused")]}, "entry": {}}
@@ -68,7 +67,6 @@ def test_a_running_job_keeps_serving_across_an_upgrade(released, tmp_path):
         assert len([action for action in cluster.actions() if "-unused-" not in action]) == 1, cluster.actions()
 
 
-@pytest.mark.parametrize("release", RELEASES[3:])
 def test_the_servers_of_a_shared_job_outlast_an_upgrade(released, tmp_path):
     """The job keeps running the release's script, which then loads another model for this program."""
     models = [tenant_model(name, gpus=1) for name in ("loaded", "later")]
@@ -85,4 +83,32 @@ def test_the_servers_of_a_shared_job_outlast_an_upgrade(released, tmp_path):
         gpu.start(PROGRAM)
         assert server_process("later") != process
         assert server_process("loaded") == process
+        assert [action.split()[0] for action in cluster.actions()] == ["qsub"]
+
+
+@pytest.mark.parametrize("is_owner_released", [True, False])
+def test_a_job_outlasts_its_owner_at_replicas_of_both_programs(released, tmp_path, is_owner_released):
+    settings = {"models": [job_model("m")], "siteSecretFile": write_secret(tmp_path / "site.secret")}
+    with (contextlib.closing(Cluster(tmp_path / "cluster")) as cluster,
+          federation(tmp_path, {"gpu/n1": settings, "gpu/n2": settings}) as members):
+        def server_process(member):
+            answer = wait_for("it is answered", lambda: member.chat("m").raise_for_status(), SECONDS)
+            return answer.json()["choices"][0]["message"]["content"].split()[0]
+
+        def owns(member):
+            return "this replica owns the jobs" in member.log.read_text()
+
+        owner, follower = members
+        owner.environment = follower.environment = cluster.environment
+        owner.start(released if is_owner_released else PROGRAM)
+        process = server_process(owner)
+        follower.start(PROGRAM if is_owner_released else released)
+        await_replicas(owner, follower)
+        wait_for("the job has attached to both", lambda: [
+            offer["state"] for offer in follower.read("/mesh/catalog")["models"][0]["sites"]] == ["running"] * 2,
+            SECONDS)
+        assert owns(owner) and not owns(follower)
+        owner.stop()
+        wait_for("the follower takes over", lambda: owns(follower), SECONDS)
+        assert server_process(follower) == process
         assert [action.split()[0] for action in cluster.actions()] == ["qsub"]

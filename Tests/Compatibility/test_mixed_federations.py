@@ -1,26 +1,21 @@
-"""Nodes of a release and of this program form one mesh, whichever is upgraded first.
+"""Nodes of the last release and of this program form one mesh, whichever is upgraded first.
 
-Each release has a mesh in which alpha runs the release and beta this program. Every test asks in both directions.
+Alpha runs the release, and beta this program. Every test asks in both directions.
 """
 
 import contextlib
-import itertools
 import json
 import pathlib
 import subprocess
 from collections.abc import Iterator
 
 import pytest
-from federations import ROLES, Member, federation, know_each_other, start_together
+from federations import Member, federation, know_each_other, start_together
 
-from testkit.clients.local_proxy import connected
-from testkit.clients.user import User
-from testkit.inference.recording_server import RecordingServer
 from testkit.inference.server_stand_in import NAME, StandIn
 from testkit.inference.stub import CHAT_MODEL, USAGE, Stub
 from testkit.processes import wait_for
 from testkit.rigs.harness import PROGRAM
-from testkit.rigs.nodes import TOKENS
 
 SECONDS = 60
 DAY_TOKENS = 200
@@ -35,9 +30,7 @@ def stub() -> Iterator[Stub]:
 
 
 @pytest.fixture(scope="module")
-def meshes(released_programs: dict[str, pathlib.Path], stub: Stub, tmp_path_factory: pytest.TempPathFactory,
-           ) -> Iterator[dict[str, dict[str, Member]]]:
-    """All start at once, so that they wait side by side: to meet, and for what `test_shared_quota` needs."""
+def mixed(released: pathlib.Path, stub: Stub, tmp_path_factory: pytest.TempPathFactory) -> Iterator[list[Member]]:
     def site(name: str) -> dict:
         server = {"kind": "openai", "url": f"http://127.0.0.1:{stub.port}/v1", "upstreamModel": CHAT_MODEL}
         return {
@@ -49,28 +42,17 @@ def meshes(released_programs: dict[str, pathlib.Path], stub: Stub, tmp_path_fact
                    "shared": True} for other in ("alpha", "beta"))],
         }
 
-    with contextlib.ExitStack() as stack:
-        meshes = {}
-        for release, released in released_programs.items():
-            sites = {name: site(name) for name in ("alpha", "beta")}
-            alpha, beta = stack.enter_context(federation(tmp_path_factory.mktemp(release), sites))
-            start_together({alpha: released, beta: PROGRAM})
-            meshes[release] = {"alpha": alpha, "beta": beta}
-        for mesh in meshes.values():
-            know_each_other(list(mesh.values()), {"alpha": "at-alpha", "beta": "at-beta"})
-        yield meshes
-
-
-@pytest.fixture
-def mixed(meshes: dict[str, dict[str, Member]], release: str) -> dict[str, Member]:
-    return meshes[release]
+    with federation(tmp_path_factory.mktemp("mixed"), {name: site(name) for name in ("alpha", "beta")}) as members:
+        start_together(dict(zip(members, [released, PROGRAM])))
+        know_each_other(members, {"alpha": "at-alpha", "beta": "at-beta"})
+        yield members
 
 
 @pytest.fixture(params=["release-to-current", "current-to-release"])
-def pair(request: pytest.FixtureRequest, mixed: dict[str, Member]) -> tuple[Member, Member]:
+def pair(request: pytest.FixtureRequest, mixed: list[Member]) -> tuple[Member, Member]:
     """The node that a request comes to, and the one that has the model."""
-    pair = mixed["alpha"], mixed["beta"]
-    return pair if request.param == "release-to-current" else pair[::-1]
+    alpha, beta = mixed
+    return (alpha, beta) if request.param == "release-to-current" else (beta, alpha)
 
 
 def test_plain(pair: tuple[Member, Member]):
@@ -106,67 +88,6 @@ def test_anthropic(pair: tuple[Member, Member], is_streamed: bool):
         assert answer.json()["content"] == [{"type": "text", "text": "from the stub"}]
 
 
-@pytest.mark.parametrize("release", ["f4750146"])
-@pytest.mark.parametrize("is_entry_released", [True, False])
-def test_one_current_node_corrects_the_content_type_and_refuses_a_thread(
-        released: pathlib.Path, tmp_path: pathlib.Path, is_entry_released: bool):
-    with contextlib.closing(RecordingServer(has_native_routes=False)) as server:
-        model = {"id": "m", "backend": {"kind": "openai", "url": server.url, "upstreamModel": NAME}}
-        with federation(tmp_path, {"entry": {}, "serving": {"models": [model]}}) as (entry, serving):
-            old, new = (entry, serving) if is_entry_released else (serving, entry)
-            start_together({old: released, new: PROGRAM})
-            wait_for("the model is known", lambda: entry.knows("serving", "m"), SECONDS)
-            body = {"model": "m", "max_tokens": 8, "messages": QUESTION}
-            headers = {**ROLES["user"], "Content-Type": "application/x-www-form-urlencoded"}
-            answer = entry.client.post("/v1/chat/completions", content=json.dumps(body), headers=headers)
-            assert server.received(answer).content_types == ["application/json"]
-            thread = {"type": "continue", "previous_message_id": "msg_1"}
-            refused = entry.post("/v1/messages", json={**body, "thread": thread})
-            assert refused.status_code == 400 and "thread" in refused.text, refused.text
-
-
-@pytest.mark.parametrize("release", ["f4750146"])
-def test_the_serving_node_screens_the_fields_that_a_release_passes_on(released: pathlib.Path, tmp_path: pathlib.Path):
-    with contextlib.closing(RecordingServer(has_native_routes=False)) as server:
-        model = {"id": "m", "backend": {"kind": "openai", "url": server.url, "upstreamModel": NAME}}
-        with federation(tmp_path, {"entry": {}, "serving": {"models": [model]}}) as (entry, serving):
-            start_together({entry: released, serving: PROGRAM})
-            wait_for("the model is known", lambda: entry.knows("serving", "m"), SECONDS)
-            assert "priority" not in server.received(entry.chat("m", priority=-9)).body
-            refused = entry.chat("m", lora_path="private")
-            assert refused.status_code == 400 and "lora_path" in refused.text, refused.text
-
-
-@pytest.mark.parametrize("release", ["f4750146"])
-def test_connect_corrects_the_content_type_for_the_release(released: pathlib.Path, tmp_path: pathlib.Path):
-    with contextlib.closing(RecordingServer(has_native_routes=False)) as server:
-        model = {"id": "m", "backend": {"kind": "openai", "url": server.url, "upstreamModel": NAME}}
-        with federation(tmp_path, {"old": {"models": [model]}}) as (old,):
-            old.start(released)
-            wait_for("the model runs", lambda: old.knows("old", "m"), SECONDS)
-            (tmp_path / "home").mkdir()
-            user = User(tmp_path / "home")
-            user.environment["MESHNODE_TOKEN"] = TOKENS["user"]
-            with connected(user, "--node", str(old.client.base_url)) as local:
-                body = json.dumps({"model": "m", "messages": QUESTION})
-                answer = local.http.post("/v1/chat/completions", content=body, headers={"Content-Type": "text/plain"})
-                assert server.received(answer).content_types == ["application/json"]
-
-
-def test_new_routes_reach_the_release_by_routes_that_it_knows(mixed: dict[str, Member]):
-    def post(path: str) -> dict:
-        return mixed["beta"].post(path, json={"model": "at-alpha", "input": "Hello."}).json()
-
-    assert post("/v1/responses/input_tokens")["input_tokens"] == USAGE["prompt_tokens"]
-    assert post("/v1/responses/compact")["object"] == "response.compaction"
-
-
-@pytest.mark.parametrize("release", ["ce80511"])
-def test_a_route_that_the_release_lacks(mixed: dict[str, Member]):
-    answer = mixed["beta"].post("/classify", json={"model": "at-alpha", "input": "Hello."})
-    assert answer.json()["error"]["code"] == "unsupported_by_model"
-
-
 def test_the_release_gets_a_current_part_of_a_large_catalog(released: pathlib.Path, tmp_path: pathlib.Path):
     with contextlib.closing(StandIn()) as server:
         server.cards += [{"id": f"lora-{number:04}", "parent": NAME} for number in range(1000)]
@@ -178,21 +99,6 @@ def test_the_release_gets_a_current_part_of_a_large_catalog(released: pathlib.Pa
             del server.cards[1:501]
             wait_for("the release sees the change",
                      lambda: old.knows("new", "lora-0540") and not old.knows("new", "lora-0040"), 60)
-
-
-def test_all_programs_in_one_mesh(released_programs: dict[str, pathlib.Path], stub: Stub, tmp_path: pathlib.Path):
-    """Every entry reaches every server."""
-    programs = {**{f"of-{release}": program for release, program in released_programs.items()}, "current": PROGRAM}
-    backend = {"kind": "openai", "url": f"http://127.0.0.1:{stub.port}/v1", "upstreamModel": CHAT_MODEL}
-    sites = {site: {"models": [{"id": f"at-{site}", "backend": backend}]} for site in programs}
-    with federation(tmp_path, sites) as members:
-        start_together({member: programs[member.site] for member in members})
-        know_each_other(members, {site: f"at-{site}" for site in sites})
-        for entry, server, is_streamed in itertools.product(members, sites, (False, True)):
-            answer = entry.chat(f"at-{server}", stream=is_streamed)
-            what = f"from {entry.site} to {server}: {answer.text}"
-            assert answer.status_code == 200 and answer.headers["x-mesh-site"] == server, what
-            assert ("data: [DONE]" if is_streamed else "from the stub") in answer.text, what
 
 
 def test_batch(pair: tuple[Member, Member]):

@@ -1,4 +1,4 @@
-"""A release and this program serve one model, though only this program reports its prompt work."""
+"""The last release and this program serve one model."""
 
 import pytest
 
@@ -15,7 +15,6 @@ def test_a_released_node_relieves_a_busy_home_and_keeps_its_conversation(release
         assert sites.home.ask().headers["x-mesh-site"] == "a"
 
 
-@pytest.mark.slow_per_release
 @pytest.mark.parametrize("stream", [False, True])
 def test_a_released_node_spills_here_and_its_receipts_replay(released, tmp_path, stream):
     with CachingSites(tmp_path, {"a": 1, "b": 2, "c": 1}, slots=2, programs={"a": released}) as sites:

@@ -1,4 +1,4 @@
-"""What 0.3.0 has added works between such a node and this program: tables, background responses, tasks and people."""
+"""Tables, background responses, tasks and people work between a node of the last release and this program."""
 
 import contextlib
 import hashlib
@@ -9,7 +9,6 @@ from collections.abc import Iterator
 import pytest
 from federations import Member, federation, know_each_other, start_together
 from heritage import backend, question
-from releases import RELEASES
 
 from testkit.clients.tables import create, result_of, rows_of
 from testkit.inference.stub import Stub
@@ -27,17 +26,16 @@ HOLDERS = [{"name": role, "role": role, "sha256": hashlib.sha256(token.encode())
            for role, token in (TOKENS | {"user": RANDOM_TOKEN}).items()]
 
 
-@pytest.fixture(scope="module", params=RELEASES[3:])
-def members(request: pytest.FixtureRequest, released_programs: dict[str, pathlib.Path],
-            tmp_path_factory: pytest.TempPathFactory) -> Iterator[list[Member]]:
+@pytest.fixture(scope="module")
+def members(released: pathlib.Path, tmp_path_factory: pytest.TempPathFactory) -> Iterator[list[Member]]:
     with contextlib.closing(Stub()) as stub, contextlib.closing(TaskServer("tasks")) as tasks:
         def site(name: str) -> dict:
             chat = {"id": f"at-{name}", "backend": backend(f"127.0.0.1:{stub.port}"), "dataClasses": list(CLASSES)}
             return {"models": [chat, tasks.entry(f"tasks-at-{name}")], "data": {"classes": CLASSES},
                     "responses": {"store": True}, "tokens": HOLDERS}
 
-        with federation(tmp_path_factory.mktemp(request.param), {name: site(name) for name in ("old", "new")}) as both:
-            start_together(dict(zip(both, [released_programs[request.param], PROGRAM])))
+        with federation(tmp_path_factory.mktemp("mixed"), {name: site(name) for name in ("old", "new")}) as both:
+            start_together(dict(zip(both, [released, PROGRAM])))
             for member in both:
                 member.client.headers["Authorization"] = f"Bearer {RANDOM_TOKEN}"
             for kind in ("at", "tasks-at"):
@@ -61,25 +59,25 @@ def test_a_table_is_read_and_retried_through_the_other_node(pair: list[Member]):
     assert rows_of(result_of(entry.client, retry)) == [["text", "answer", "error"], ["Hello.", ANSWER, ""]]
 
 
-def test_a_table_at_the_release_is_summarized(members: list[Member]):
-    release, current = members
-    created = create(release.client, "text\nHello.\n", model=f"at-{release.site}", prompt="Greet: {text}")
-    result_of(current.client, created)
-    summary = current.client.get(f"/v1/batches/{created.json()['id']}/summary").json()
+def test_a_table_is_summarized_through_the_other_node(pair: list[Member]):
+    entry, owner = pair
+    created = create(owner.client, "text\nHello.\n", model=f"at-{owner.site}", prompt="Greet: {text}")
+    result_of(entry.client, created)
+    summary = entry.client.get(f"/v1/batches/{created.json()['id']}/summary").json()
     assert (summary["prompt"], summary["answered"]) == ("Greet: {text}", 1)
 
 
-def test_a_table_at_the_release_gets_a_second_question(members: list[Member]):
-    release, current = members
-    first = create(release.client, "text\nHello.\nBye.\n", model=f"at-{release.site}", prompt="{text}")
-    result_of(current.client, first)
-    rows = current.client.get(f"/v1/batches/{first.json()['id']}/table?preview=5&rows=answered&skip=1").json()["rows"]
+def test_a_table_gets_a_second_question_through_the_other_node(pair: list[Member]):
+    entry, owner = pair
+    first = create(owner.client, "text\nHello.\nBye.\n", model=f"at-{owner.site}", prompt="{text}")
+    result_of(entry.client, first)
+    rows = entry.client.get(f"/v1/batches/{first.json()['id']}/table?preview=5&rows=answered&skip=1").json()["rows"]
     assert [row["number"] for row in rows] == [2]
-    table = {"model": f"at-{current.site}", "prompt": "{answer}", "where": {"column": "text", "values": ["Bye."]}}
-    second = current.client.post("/v1/batches", json={
+    table = {"model": f"at-{entry.site}", "prompt": "{answer}", "where": {"column": "text", "values": ["Bye."]}}
+    second = entry.client.post("/v1/batches", json={
         "input_file_id": first.json()["id"], "endpoint": "/v1/chat/completions", "completion_window": "24h",
         "table": table})
-    assert rows_of(result_of(release.client, second))[1:] == [
+    assert rows_of(result_of(owner.client, second))[1:] == [
         ["Hello.", ANSWER, "", "", "not asked: left out by text"], ["Bye.", ANSWER, "", ANSWER, ""]]
 
 

@@ -10,7 +10,7 @@ import json
 from collections.abc import Iterator
 
 import pytest
-from releases import RELEASES
+from releases import since
 from stored_state import SECONDS, Restored, joined, one, restored
 from write_batches import HELD, REFUSED, TWIN
 
@@ -21,7 +21,7 @@ from testkit.processes import wait_for
 ANSWER = "from the stub"
 
 
-@pytest.fixture(scope="module", params=RELEASES[3:])
+@pytest.fixture(scope="module", params=since("28bc51b4"))
 def node(request: pytest.FixtureRequest, tmp_path_factory: pytest.TempPathFactory) -> Iterator[Restored]:
     with restored(request.param, tmp_path_factory.mktemp(request.param)) as running:
         running.expect_until(running.made["madeAt"] + 600)
@@ -99,7 +99,7 @@ def test_the_retry_of_a_table_runs_its_failed_row_with_its_label(node: Restored)
     assert table(node, retry.json()["id"]) == answered_table(REFUSED)
     sources = node.read(f"/v1/batches/{retry.json()['id']}/summary", "carol")["sources"]
     # Since 0.4.0 a row's variant is stored, so the kept rows and the new one have the same source.
-    rows = [3] if node.made["commit"] in RELEASES[4:] else [2, 1]
+    rows = [3] if node.made["commit"] in since("5c14c2cd") else [2, 1]
     assert [(source["site"], source["rows"]) for source in sources] == [("site-a", count) for count in rows]
     assert sources[-1]["variant"]
     assert REFUSED.encode() in node.server.request_with("labelled-table")["body"]

@@ -2,8 +2,8 @@
 
 One node is started on a copy of each. An archive holds some of everything that a node stores; `made.json` in it has the
 names and values to look for. `write_state.py` writes the archive of a new release. Jobs and model starts are in
-`test_stored_jobs.py`, background responses and the terms of batches and tables in `test_stored_batches.py`, and the
-link with another federation in `test_stored_link.py`.
+`test_stored_jobs.py`, background responses and the terms of batches and tables in `test_stored_batches.py`, the
+link with another federation in `test_stored_link.py`, and replicas in `test_stored_replicas.py`.
 """
 
 import contextlib
@@ -16,7 +16,7 @@ from collections.abc import Iterator
 import pytest
 import write_service
 from heritage import DISCOVERED_MODEL, question
-from releases import RELEASES
+from releases import RELEASES, since
 from stored_state import SECONDS, Restored, closed_port, one, restored, unpack
 from write_batches import GROUP, GROUP_DEFAULTS, GROUP_MEMBER, HELD, TWIN
 
@@ -31,10 +31,11 @@ NODES = {"site-a": "site-a/a1", "site-b": "site-b/b1"}
 MODELS_IN_USE = {"slow", "salted", "pinned-job", "guest-job", "clinic", TWIN, "rationed", GROUP_MEMBER,
                  write_service.MODEL}
 
-since_7408211 = pytest.mark.parametrize("release", RELEASES[1:])
-since_f4750146 = pytest.mark.parametrize("release", RELEASES[2:])
-since_28bc51b4 = pytest.mark.parametrize("release", RELEASES[3:])
-since_5c14c2cd = pytest.mark.parametrize("release", RELEASES[4:])
+since_7408211 = pytest.mark.parametrize("release", since("7408211"))
+since_f4750146 = pytest.mark.parametrize("release", since("f4750146"))
+since_28bc51b4 = pytest.mark.parametrize("release", since("28bc51b4"))
+since_5c14c2cd = pytest.mark.parametrize("release", since("5c14c2cd"))
+since_026c7072 = pytest.mark.parametrize("release", since("026c7072"))
 
 
 @pytest.fixture(scope="module")
@@ -43,6 +44,12 @@ def nodes(tmp_path_factory: pytest.TempPathFactory) -> Iterator[dict[str, Restor
     with contextlib.ExitStack() as stack:
         yield {release: stack.enter_context(restored(release, tmp_path_factory.mktemp(release)))
                for release in RELEASES}
+
+
+@pytest.fixture(params=RELEASES)
+def release(request: pytest.FixtureRequest) -> str:
+    """Each release's commit. A test that holds for some of them only parametrizes this name itself."""
+    return request.param
 
 
 @pytest.fixture
@@ -469,6 +476,37 @@ def test_receipts_are_replayed(node: Restored):
     for request in (node.made["farRequest"], node.made["linkRequests"]["entered"]):
         said = node.run("receipts", request, "--replay", "--node", node.client.base_url, token="heritage-token-of-olga")
         assert "the same" in said
+
+
+@since_026c7072
+def test_table_with_earlier_answers(node: Restored):
+    """It has the rows of two files, and its second question was about one of them."""
+    stored = node.made["questions"]
+    path = f"/v1/batches/{stored['batch']['id']}"
+    expect_whole(node.read(path, "carol"), stored["batch"])
+    expect_whole(node.read(f"{path}/summary", "carol"), stored["summary"])
+    assert node.get(f"{path}/table", "carol").content.decode() == stored["result"]
+
+
+@since_026c7072
+def test_unfinished_question_about_earlier_answers(node: Restored):
+    node.expect_until(node.made["madeAt"] + DAY_SECONDS - 600)
+    path = f"/v1/batches/{node.made['questions']['unfinished']}"
+    wait_for("the table is completed", lambda: node.read(path, "carol")["status"] == "completed", SECONDS)
+    answer, left_out = "from the stub", "not asked: left out by id"
+    assert rows_of(node.get(f"{path}/table", "carol").content) == [
+        ["id", "note", "answer_1", "error_1", "answer_2", "error_2", "answer", "error"],
+        ["1", "Grüße.", answer, "", answer, "", "", left_out],
+        ["2", HELD, answer, "", "", left_out, answer, ""]]
+    assert node.server.request_with(f"After {answer}: {HELD}")
+
+
+@since_026c7072
+def test_added_job_is_submitted_with_its_options(node: Restored):
+    node.run("pin", write_service.JOB_MODEL, "--node", node.client.base_url, token="heritage-token-of-olga")
+    [submitted] = wait_for("its job is submitted", lambda: [
+        action for action in node.cluster.actions() if write_service.JOB_MODEL in action], SECONDS)
+    assert all(option in submitted for option in ("-q gpu", "-A heritage", "mem=")), submitted
 
 
 def test_no_file_was_set_aside(node: Restored):

@@ -10,7 +10,7 @@ from collections.abc import Iterator
 import httpx
 import pytest
 from heritage import question
-from releases import RELEASES
+from releases import since
 from stored_state import DOWN_SECONDS, SECONDS, Restored, joined, one, restored
 
 from testkit.processes import wait_for
@@ -19,7 +19,7 @@ from testkit.processes import wait_for
 JOB_NODES = 2
 
 
-@pytest.fixture(scope="module", params=RELEASES[2:])
+@pytest.fixture(scope="module", params=since("f4750146"))
 def node(request: pytest.FixtureRequest, tmp_path_factory: pytest.TempPathFactory) -> Iterator[Restored]:
     with restored(request.param, tmp_path_factory.mktemp(request.param)) as running:
         running.expect_until(running.made["madeAt"] + 600)
@@ -72,7 +72,7 @@ def test_a_running_job_for_other_sites_is_adopted(node: Restored, guest: httpx.C
     assert answer.status_code == 200, answer.text
 
 
-@pytest.mark.parametrize("node", RELEASES[3:], indirect=True)
+@pytest.mark.parametrize("node", since("28bc51b4"), indirect=True)
 def test_a_shared_job_is_adopted_and_takes_another_model(node: Restored):
     """Its script runs anew, so it has lost its server. In `test_jobs.py`, a server outlasts the upgrade."""
     for model in ("unused-tenant", "pinned-tenant"):

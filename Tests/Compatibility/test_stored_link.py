@@ -7,14 +7,12 @@ from collections.abc import Iterator
 
 import pytest
 from heritage import Node, question
-from releases import RELEASES
+from releases import LAST_RELEASE, since
 from stored_state import SECONDS, Restored, listening_address, one, restored
 from write_link import FOLDER, LINKED_MODEL, OWN_MODEL
 
 from testkit.processes import free_port, wait_for
 from testkit.rigs.harness import PROGRAM
-
-pytestmark = pytest.mark.parametrize("release", RELEASES[4:])
 
 
 @pytest.fixture
@@ -60,11 +58,13 @@ def expect_working_link(node: Restored, south: Node) -> None:
     wait_for("the accounts go on", lambda: expect_old_and_new_request("served", OWN_MODEL), SECONDS)
 
 
+@pytest.mark.parametrize("release", since("5c14c2cd"))
 def test_both_federations_are_upgraded(node: Restored, south: Node):
     south.start(PROGRAM)
     expect_working_link(node, south)
 
 
+@pytest.mark.parametrize("release", [LAST_RELEASE])
 def test_the_other_federation_still_runs_the_release(released: pathlib.Path, node: Restored, south: Node):
     south.start(released)
     expect_working_link(node, south)

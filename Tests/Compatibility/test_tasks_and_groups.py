@@ -1,13 +1,11 @@
-"""Released nodes beside one that has tasks, groups, monthly quotas and background responses."""
+"""A node of the last release beside one that has tasks, groups, monthly quotas and background responses."""
 
 import contextlib
 import itertools
 import json
 
-import pytest
 from federations import ROLES, federation, know_each_other, start_together
 from heritage import backend as stub_backend
-from releases import RELEASES
 from write_batches import GROUP, GROUP_DEFAULTS, references
 
 from testkit.clients.tables import create, result_of, rows_of
@@ -52,7 +50,6 @@ def test_a_release_gets_only_what_it_can_serve(released, tmp_path):
             wait_for("it completes", lambda: new.get(path, "user").json()["status"] == "completed", SECONDS)
 
 
-@pytest.mark.parametrize("release", RELEASES[4:])
 def test_a_table_from_a_ris_file_reaches_the_other_node_with_its_groups_defaults(released, tmp_path):
     with contextlib.closing(Stub()) as stub:
         sites = {

@@ -115,3 +115,31 @@ def write_work(node: Node) -> dict:
     }
     await_counts(node, "carol", work["labelled-table"], failed=1)
     return {"work": work}
+
+
+def ask_again(node: Node, batch: str, **table: object) -> str:
+    return node.ask("carol", "/v1/batches", json={
+        "input_file_id": batch, "endpoint": "/v1/chat/completions", "completion_window": "24h",
+        "table": {"model": "slow", **table}})["id"]
+
+
+def write_questions(node: Node) -> dict:
+    """A table of two files, and two further questions, each about one row. Returns its part of made.json."""
+    def await_end(batch: str) -> dict:
+        wait_for("the table is completed",
+                 lambda: node.ask("carol", f"/v1/batches/{batch}")["status"] == "completed", SECONDS)
+        return node.ask("carol", f"/v1/batches/{batch}")
+
+    more = node.ask("carol", "/v1/files", files={"file": ("more.csv", f"note,id\n{HELD},2\n")},
+                    data={"purpose": "user_data"})
+    first = create(node, "carol", "id,note\n1,Grüße.\n", {},
+                   table={"model": "slow", "prompt": "Row {id}", "more_file_ids": [more["id"]]})
+    await_end(first)
+    second = ask_again(node, first, prompt="Is {answer} right?", where={"column": "id", "values": ["1"]})
+    batch = await_end(second)
+    unfinished = ask_again(node, second, prompt="After {answer_1}: {note}", where={"column": "id", "values": ["2"]})
+    wait_for("the last question runs",
+             lambda: node.ask("carol", f"/v1/batches/{unfinished}")["status"] == "in_progress", SECONDS)
+    result = node.call("carol", "GET", f"/v1/batches/{second}/table").raise_for_status()
+    return {"questions": {"unfinished": unfinished, "batch": batch, "result": result.content.decode(),
+                          "summary": node.ask("carol", f"/v1/batches/{second}/summary")}}

@@ -75,8 +75,8 @@ def write_jobs(node: Node, peer: Node, cluster: Cluster) -> None:
         node.command("olga", "pin", model)
     for model in ("guest-job", "ended-job"):
         request_start(peer, model)
-    await_state(peer, "ended-job", "running")
-    peer.request_id("carol", "ended-job")
+    # Without requests, it would be idle as soon as it has loaded.
+    wait_for("the job answers", lambda: peer.request_id("carol", "ended-job"), SECONDS)
     wait_for("the idle job has ended", lambda: plans(node)["ended-job"]["jobs"][0]["state"] == "ended", SECONDS)
     for model in ("pinned-job", "guest-job", "pinned-tenant"):
         await_state(node, model, "running")

@@ -1,13 +1,16 @@
-"""The part of `write_state.py` that adds a service with `meshnode add`, and the stand-in for that service."""
+"""The part of `write_state.py` that runs `meshnode add`, and the stand-in for the service that it adds."""
 
 import pathlib
+import re
 
-from heritage import Node, command
+from heritage import MESH_ADDRESSES, SITE_FILES, Node, command
 
 from testkit.inference.stub import CHAT_MODEL, Handler, Stub
+from testkit.stand_ins.model_hub import model_files, write_model
 
 KEY = "heritage-key-of-the-service"
 MODEL = "hosted"
+JOB_MODEL = "added-job"
 
 
 class KeyedHandler(Handler):
@@ -36,3 +39,16 @@ def add(node: Node, address: str) -> None:
     command("add", f"http://{address}/v1", "--config", node.configuration, "--key-file", key_file,
             "--model", CHAT_MODEL, "--name", MODEL, "--user", "carol")
     key_file.unlink()
+
+
+def add_job(node: Node) -> None:
+    """A model that runs as jobs with the scheduler's options. Nobody starts it."""
+    server = SITE_FILES / "bin/vllm"
+    server.parent.mkdir()
+    server.touch(0o755)
+    command("add", write_model(SITE_FILES / "Tiny", model_files()), "--config", node.configuration, "--name", JOB_MODEL,
+            "--scheduler", "pbs", "--environment", SITE_FILES, "--queue", "gpu", "--account", "heritage",
+            "--mem", "64G", "--node-address", MESH_ADDRESSES["site-a"], "--force")
+    # The command opens the mesh port for compute nodes, at an address that only this machine has.
+    text = re.sub(r"\n  advertise: .*", "", node.configuration.read_text())
+    node.configuration.write_text(text.replace("0.0.0.0:", "127.0.0.1:"))

@@ -3,7 +3,7 @@
     MESHNODE=PROGRAM python write_state.py FOLDER
 
 scripts/add-release runs this. It writes state.tar.gz into a folder that has the commit's name. Add here what a version
-is the first to store, before its release. It needs a C compiler and the loopback ports 11401 to 11404, and it uses
+is the first to store, before its release. It needs a C compiler and the loopback ports 11401 to 11406, and it uses
 /tmp/heritage.
 """
 
@@ -17,7 +17,6 @@ import socket
 import sqlite3
 import subprocess
 import sys
-import tarfile
 import tempfile
 import time
 from collections.abc import Iterator
@@ -27,6 +26,7 @@ import httpx
 import write_batches
 import write_jobs
 import write_link
+import write_replicas
 import write_service
 from cluster import SHARED_JOB, Cluster
 from heritage import (
@@ -34,6 +34,7 @@ from heritage import (
     ISSUER_PORT,
     MESH_ADDRESSES,
     SECONDS,
+    SITE_FILES,
     TEN_YEARS_DAYS,
     TOKEN_HOLDERS,
     Node,
@@ -41,23 +42,24 @@ from heritage import (
     command,
     extend_certificate,
     question,
+    site_files,
+    write_archive,
 )
 
 from testkit.inference.server_stand_in import NAME, StandIn
 from testkit.inference.stub import CHAT_MODEL, Stub
 from testkit.processes import free_port, wait_for
-from testkit.rigs.harness import PROGRAM, ROOT
+from testkit.rigs.harness import PROGRAM
 from testkit.rigs.sites import DAY, Clock
 from testkit.stand_ins.globus_emulation import CLIENT, ENDPOINT, SECRET, emulation
 from testkit.stand_ins.issuer_stub import IssuerStub
 
-# Batches on a site's own files are stored with their absolute paths, so the folder has one name on every machine.
-SITE_FILES = pathlib.Path("/tmp/heritage")
 SHARED_TOKENS = 200
 MONTH_TOKENS = 100
 #: How far the node's clock is behind during its first requests.
 DAYS_BEHIND = 3
 FOLDER = pathlib.Path("node")
+ARCHIVED = (FOLDER, write_link.FOLDER, write_replicas.FOLDER)
 #: Tells the second run of this script how far its clock is ahead of the real one, in seconds.
 SHIFT_VARIABLE = "HERITAGE_SHIFT_SECONDS"
 
@@ -68,6 +70,7 @@ README = """\
 state. `Tests/Compatibility/write_state.py` wrote it, and `test_stored_*.py` read it. `node/made.json` has the names
 and values to look for, and the scripts of the jobs that were running. The other node, `site-b/b1`, is not kept.
 `linked/` is the folder of the only node of the linked federation `south`.
+`replicas/` has the two replicas of a site in a federation of its own.
 
 All keys and tokens are for this test alone. The static token of NAME is `heritage-token-of-NAME`.
 
@@ -75,7 +78,7 @@ The certificates last ten years. Invitations, API keys, quotas, jobs and unfinis
 set the node's clock to `madeAt`.
 
 Not in it: `audit-FIRST-LAST.db`, which begins after 100,000 entries; disputes; jobs of Slurm or Globus Compute;
-the API's own root certificate.
+the API's own root certificate; `address.json`, which a node on loopback does not write.
 """
 
 
@@ -209,6 +212,7 @@ def write_daily_totals(node: Node) -> None:
         wait_for("the model runs", lambda user=user: node.request_id(user, "chat"), SECONDS)
     node.stop()
     node.configure(accounts={"requestDays": 1})
+    Clock(pathlib.Path.cwd(), name="now").confirm(FOLDER / "state")
     node.start(PROGRAM)
     wait_for("the records are summed up", lambda: count("usage.db", "totals"), SECONDS)
     node.stop()
@@ -365,6 +369,7 @@ def write_everything(commit: str, stack: contextlib.ExitStack) -> dict:
                  "vllm": f"127.0.0.1:{vllm.server.server_port}", "discovered": f"127.0.0.1:{discovered.port}",
                  "service": f"127.0.0.1:{service.port}", "linked": MESH_ADDRESSES["delta"],
                  "globus": stack.enter_context(emulation(pathlib.Path.cwd())).url.removeprefix("http://")}
+    replicas = write_replicas.write_site(addresses, issuer, vllm)
     days_behind = Clock(pathlib.Path.cwd(), int(os.environ[SHIFT_VARIABLE]) - DAYS_BEHIND * DAY)
     with mock.patch.dict(os.environ, days_behind.environment):
         node = stack.enter_context(contextlib.closing(found(addresses, issuer)))
@@ -399,6 +404,10 @@ def write_everything(commit: str, stack: contextlib.ExitStack) -> dict:
         member.stop()
         member.configure(accounts=accounts(reconcile_seconds=3600))
     write_service.add(node, addresses["service"])
+    with mock.patch.dict(os.environ, cluster.environment):
+        write_service.add_job(node)
+    functions = json.loads(command("globus", "register", "--config", node.configuration, "--json"))["functions"]
+    made["functions"] = {function["name"]: function["id"] for function in functions}
     start(node, peer)
     write_jobs.write_starts(node, peer, vllm)
     write_jobs.write_jobs(node, peer, cluster)
@@ -410,14 +419,14 @@ def write_everything(commit: str, stack: contextlib.ExitStack) -> dict:
     made |= write_purged_user(node) | write_decisions(node, server)
     made["unfinishedBatch"] = submit(node, "carol", batch_lines("slow", held=3), completed=2)
     made["unfinishedSiteBatch"] = submit_at_site(node, "unfinished", batch_lines("tasks", held=3), "running")
-    made |= write_batches.write_work(node) | write_batches.write_references(node)
+    made |= write_batches.write_work(node) | write_batches.write_references(node) | write_batches.write_questions(node)
     hosted = wait_for("the added service answers", lambda: node.request_id("carol", write_service.MODEL), SECONDS)
     made |= read_receipts(node, [made["request"], made["farRequest"], made["failedRequest"], hosted,
                                  made["linkRequests"]["entered"], node.request_id("carol", write_batches.GROUP)])
     made |= read_back(node) | write_jobs.read_back(node, cluster)
     check_groups()
     node.stop()
-    return made | {"madeAt": int(time.time())}
+    return made | replicas | {"madeAt": int(time.time())}
 
 
 # The archive
@@ -431,17 +440,6 @@ def check_groups() -> None:
         ("provenance.db", "groups"),
     ):
         assert count(file, rows), f"{file} has no {rows}"
-
-
-def check_paths() -> None:
-    for path in [*FOLDER.rglob("*"), *write_link.FOLDER.rglob("*")]:
-        for local in (pathlib.Path.cwd(), ROOT, PROGRAM, pathlib.Path(sys.executable)):
-            assert path.is_dir() or bytes(local) not in path.read_bytes(), f"{path} contains the local path {local}"
-
-
-def without_owner(entry: tarfile.TarInfo) -> tarfile.TarInfo:
-    entry.uid, entry.gid, entry.uname, entry.gname = 0, 0, "", ""
-    return entry
 
 
 def writing_time(now: int) -> int:
@@ -467,33 +465,26 @@ def run_at_writing_time() -> int:
             return process.wait()
 
 
-def write_archive(target: pathlib.Path) -> None:
+def write_state(target: pathlib.Path) -> None:
     commit = target.parent.name
     with tempfile.TemporaryDirectory() as scratch:
         # The nodes get relative paths, which are the same wherever the archive is unpacked.
         os.chdir(scratch)
-        with contextlib.ExitStack() as stack:
-            SITE_FILES.mkdir()
-            stack.callback(shutil.rmtree, SITE_FILES)
+        with site_files(), contextlib.ExitStack() as stack:
             made = write_everything(commit, stack)
-        for folder in (FOLDER, write_link.FOLDER):
-            (folder / "node.log").unlink()
+        for log in [log for folder in ARCHIVED for log in folder.rglob("node.log")]:
+            log.unlink()
         (FOLDER / "made.json").write_text(json.dumps(made, indent=2))
         pathlib.Path("README.md").write_text(README.format(commit=commit))
-        check_paths()
-        with tarfile.open(target, "w:gz") as archive:
-            for name in ("README.md", FOLDER, write_link.FOLDER):
-                archive.add(name, f"state-{commit}/{name}", filter=without_owner)
+        write_archive(target, f"state-{commit}", ["README.md", *ARCHIVED])
 
 
 def main() -> None:
     if len(sys.argv) != 2 or "MESHNODE" not in os.environ or not PROGRAM.is_absolute():
         sys.exit(__doc__)
-    if SITE_FILES.exists():
-        sys.exit(f"{SITE_FILES} exists: remove it, unless another run is using it")
     if SHIFT_VARIABLE not in os.environ:
         sys.exit(run_at_writing_time())
-    write_archive(pathlib.Path(sys.argv[1]).resolve() / "state.tar.gz")
+    write_state(pathlib.Path(sys.argv[1]).resolve() / "state.tar.gz")
 
 
 if __name__ == "__main__":

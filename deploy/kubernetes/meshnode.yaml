@@ -68,7 +68,7 @@ spec:
         seccompProfile: { type: RuntimeDefault }
       initContainers:
         - name: join
-          image: registry.example.org/meshnode:0.5.0 # CHANGE
+          image: registry.example.org/meshnode:0.6.0 # CHANGE
           env:
             - name: POD
               valueFrom: { fieldRef: { fieldPath: metadata.name } }
@@ -99,7 +99,7 @@ spec:
             - { name: site, mountPath: /run/site, readOnly: true }
       containers:
         - name: meshnode
-          image: registry.example.org/meshnode:0.5.0 # CHANGE
+          image: registry.example.org/meshnode:0.6.0 # CHANGE
           args: [serve, --config, /etc/meshnode/own/node.json5]
           ports:
             - { name: api, containerPort: 8101 }

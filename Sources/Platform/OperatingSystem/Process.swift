@@ -4,9 +4,9 @@ import Synchronization
 
 /// The program's version.
 package enum Version {
-    package static let text = "0.5.0"
+    package static let text = "0.6.0"
     /// The version's date, for the manual pages.
-    package static let date = "2027-01-03"
+    package static let date = "2027-01-06"
 }
 
 package enum Exit {
