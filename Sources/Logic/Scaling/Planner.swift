@@ -222,7 +222,7 @@ package struct Planner: Sendable {
     package mutating func onSettings(_ next: Settings) {
         let hasChanged = next.recipe != settings.recipe || next.walltimeSeconds != settings.walltimeSeconds
         if hasChanged, !settings.recipe.isEmpty {
-            memory.backoff = Backoff()
+            memory.backoff = JobFailures()
             memory.avoidedHosts = AvoidedHosts()
         }
         if next.tenancy == nil { outlook = GPUOutlook() }
@@ -239,7 +239,7 @@ package struct Planner: Sendable {
     /// The settings name another way to a scheduler. It may well be the same scheduler, which its next listing shows.
     package mutating func onSchedulerChange(now: Double) {
         for index in indices(where: { !$0.hasEnded }) { memory.jobs[index].isAtFormerScheduler = true }
-        memory.backoff = Backoff()
+        memory.backoff = JobFailures()
         schedulerError = nil
         listing = (beganAt: now.nextDown, endedAt: -.infinity)
     }

@@ -103,7 +103,7 @@ struct EmptyJobTests {
         settings.tenancy = Planner.Tenancy(sharedJob: "shared", need: GPUNeed(gpus: 1), command: nil)
         var model = Planner(settings, Planner.Memory(prefix: "model-"), now: now)
         model.memory.backoff.count = failures - 1
-        model.memory.backoff.record(Backoff.Failure(stage: .service, cause: "ended", at: now))
+        model.memory.backoff.record(JobFailures.Failure(stage: .service, cause: "ended", at: now))
         return model
     }
 

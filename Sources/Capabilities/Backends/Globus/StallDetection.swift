@@ -1,3 +1,4 @@
+import Base
 import CLinux
 import Globus
 import Transport
@@ -83,17 +84,17 @@ extension GlobusBackend {
     /// tasks and only a submission restarts it, so small probe tasks follow with exponential backoff.
     private func awaitWorker(keeping first: Run) async {
         var runs = [first]
-        var pauseSeconds = settings.startSeconds
+        var pauseSeconds = Backoff(first: settings.startSeconds, limit: Self.maxProbeIntervalSeconds)
         var probedAt = mesh_monotonic_ns()
         _ = await recentStatus()
         while history.isStalled, !runs.contains(where: \.task.hasEnded) {
             let now = mesh_monotonic_ns()
             if (try? await service.status(of: settings.endpoint, maximumAgeSeconds: 15))?.isOnline != true {
-                pauseSeconds = settings.startSeconds
-            } else if Double(now - probedAt) >= pauseSeconds * 1e9, let probe = try? submitWarmUp() {
+                pauseSeconds.reset()
+            } else if Double(now - probedAt) >= pauseSeconds.current * 1e9, let probe = try? submitWarmUp() {
                 runs.append(probe)
                 probedAt = now
-                pauseSeconds = min(pauseSeconds * 2, Self.maxProbeIntervalSeconds)
+                pauseSeconds.next()
             }
             try? await Task.sleep(for: Self.checkInterval)
         }

@@ -36,7 +36,7 @@ struct TaskHistory: Sendable {
     /// The last job for which a successor was asked.
     private var succession: (job: String, askedAt: UInt64)?
     private var failures = 0
-    private var setupFailures = 0
+    private var setupPauseSeconds = Backoff(first: setupRetrySeconds, limit: 16 * 60)
     private var failed: (until: UInt64, reason: String)?
 
     mutating func on(_ event: TaskEvent, now: UInt64) {
@@ -79,18 +79,18 @@ struct TaskHistory: Sendable {
 
     mutating func onStalledTaskEnded() { isStalled = false }
 
-    mutating func forgetFailures() { (failures, setupFailures, failed) = (0, 0, nil) }
+    mutating func forgetFailures() {
+        failures = 0
+        setupPauseSeconds.reset()
+        failed = nil
+    }
 
     private mutating func onFailure(_ failure: TaskFailure, now: UInt64) {
         // One failed job fails all its tasks; count that as one failure.
         guard failure.fault != .request, self.failure(now: now) == nil else { return }
         failures += 1
         guard failure.fault == .setup || failures >= Self.failureLimit else { return }
-        var seconds = Self.retrySeconds
-        if failure.fault == .setup {
-            seconds = Self.setupRetrySeconds << min(setupFailures, 4)
-            setupFailures += 1
-        }
+        let seconds = failure.fault == .setup ? setupPauseSeconds.next() : Self.retrySeconds
         workerSeenAt = nil
         failed = (now + seconds * 1_000_000_000, failure.message.withoutControlCharacters)
     }

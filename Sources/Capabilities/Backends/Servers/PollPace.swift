@@ -1,3 +1,5 @@
+import Base
+
 /// Decides how long a poller waits between polls. Times are in nanoseconds.
 struct PollPace {
     /// Multiples of `health.intervalSeconds`, which is 2 by default.
@@ -20,7 +22,7 @@ struct PollPace {
 
     private let interval: UInt64
     var factors: Factors
-    private var outageFactor: UInt64 = 1
+    private var failures = 0
 
     init(interval: UInt64, factors: Factors) {
         self.interval = interval
@@ -31,11 +33,11 @@ struct PollPace {
 
     mutating func pause(isUp: Bool, rateLimitSeconds: Int?) -> UInt64 {
         if isUp, rateLimitSeconds == nil {
-            outageFactor = 1
+            failures = 0
             return interval * factors.healthy
         }
-        let backoff = outageFactor
-        outageFactor = min(2 * outageFactor, factors.outage)
+        failures += 1
+        let backoff = Backoff(first: 1, limit: factors.outage).pause(afterFailures: failures)
         guard let rateLimitSeconds else { return interval * backoff }
         let asked = UInt64(min(rateLimitSeconds, Self.maxRateLimitSeconds)) * 1_000_000_000
         return max(interval * max(backoff, factors.rateLimited), asked)

@@ -116,7 +116,8 @@ final class BatchRun: Sendable {
     /// A line counts as running after this long in flight. Ending a wait takes more, since an attempt at a silent site lasts a few seconds.
     private static let runningAfterNanoseconds: UInt64 = 1_000_000_000
     private static let resumedAfterNanoseconds: UInt64 = 10_000_000_000
-    private static let initialRetryDelayNanoseconds: UInt64 = 250_000_000
+    private static let retryDelayNanoseconds = Backoff<UInt64>(
+        first: 250_000_000, limit: 250_000_000 << LineFailures.maxAttempts)
     /// At the end of a batch, a line is sent a second time once it has taken this multiple of the average response time, and at least
     /// `minStragglerNanoseconds`.
     private static let stragglerFactor: UInt64 = 4
@@ -323,8 +324,8 @@ final class BatchRun: Sendable {
             state.failures.recordFailures(ending.failures, of: line, sentAt: sentAt)
             // A line that is known to fail says nothing about the sites.
             if !state.failures.isAtFault(line) { state.limiter.recordFailure(sentAt: sentAt, now: now) }
-            let doublings = min(state.failures.count(of: line), LineFailures.maxAttempts)
-            state.retries.append(Retry(position: work.position, at: now &+ initialRetryDelayNanoseconds << doublings))
+            let delay = retryDelayNanoseconds.pause(afterFailures: state.failures.count(of: line) + 1)
+            state.retries.append(Retry(position: work.position, at: now &+ delay))
         }
     }
 

@@ -1,3 +1,5 @@
+import Base
+
 /// Adapts the number of a batch's in-flight lines to what the sites' gates admit.
 ///
 /// The limit starts high and grows by one per response, up to the slots that sites advertise. Each rejection lowers it by one and each response
@@ -14,8 +16,6 @@ struct LaneLimiter {
     static let linesPerSlot = 2.0
     /// The increase per response in steady state.
     static let minGain = 0.1
-    static let initialBackoff: UInt64 = 20_000_000
-    static let maxBackoff: UInt64 = 1_000_000_000
     /// Nanoseconds without a response before a line may queue for a slot.
     static let queueAfterNanoseconds: UInt64 = 5_000_000_000
 
@@ -26,7 +26,7 @@ struct LaneLimiter {
     private var responses = 0
     private var changedAt: UInt64
     private var respondedAt: UInt64
-    private var backoff = initialBackoff
+    private var backoff = Backoff<UInt64>(first: 20_000_000, limit: 1_000_000_000)
     private(set) var pausedUntil: UInt64 = 0
     private(set) var hasQueuedLine = false
     /// A concurrency known to be safe until the first rejection.
@@ -54,7 +54,7 @@ struct LaneLimiter {
     /// Admits one more lane if the limit and the backoff allow it.
     mutating func begin(now: UInt64) -> Bool {
         // Responses may take minutes, so a second without a rejection counts as a full round of them.
-        if Double(running + 1) > limit, now &- changedAt >= Self.maxBackoff {
+        if Double(running + 1) > limit, now &- changedAt >= backoff.limit {
             limit = min(limit + max(limit * gain, 1), ceiling)
             grow(now: now)
         }
@@ -83,7 +83,7 @@ struct LaneLimiter {
     /// Records that a line got its result.
     mutating func recordResponse(now: UInt64) {
         respondedAt = now
-        backoff = Self.initialBackoff
+        backoff.reset()
         let before = limit
         limit = min(limit + gain, ceiling)
         responses += 1
@@ -122,8 +122,7 @@ struct LaneLimiter {
         responses = 0
         changedAt = now
         guard running <= 1 else { return }
-        pause(until: now &+ backoff)
-        backoff = min(backoff * 2, Self.maxBackoff)
+        pause(until: now &+ backoff.next())
     }
 
     /// Ends a backoff or a pause, because the batch has waited elsewhere.

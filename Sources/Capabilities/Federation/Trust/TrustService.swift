@@ -217,17 +217,15 @@ package actor TrustService {
 
 /// When a node that is alone asks why: after a few seconds, and then ever more seldom.
 private struct InquirySchedule {
-    private static let maxPauseNanoseconds: UInt64 = 60_000_000_000
-
-    private var pauseNanoseconds = Readiness.settlingNanoseconds
+    private var pauseNanoseconds = Backoff(first: Readiness.settlingNanoseconds, limit: 60_000_000_000)
     private var lastAt: UInt64
 
     init(now: UInt64) { lastAt = now }
 
     mutating func takeTurn(now: UInt64) -> Bool {
-        guard now >= lastAt + pauseNanoseconds else { return false }
+        guard now >= lastAt + pauseNanoseconds.current else { return false }
         lastAt = now
-        pauseNanoseconds = min(2 * pauseNanoseconds, Self.maxPauseNanoseconds)
+        pauseNanoseconds.next()
         return true
     }
 }

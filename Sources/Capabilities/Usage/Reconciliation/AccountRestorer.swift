@@ -22,8 +22,8 @@ struct AccountRestorer: Sendable {
     /// A million records, which is what a node keeps by default.
     private static let maxPages = 2000
     private static let timeoutSeconds = 20.0
-    /// A peer that has failed is asked again after twice as many rounds each time, up to this many.
-    private static let maxPauseRounds = 720
+    /// A peer that has failed is asked again after this many rounds.
+    private static let pauseRounds = Backoff(first: 2, limit: 720)
 
     let writer: AccountWriter
     let node: NodeContext
@@ -36,13 +36,13 @@ struct AccountRestorer: Sendable {
     func start() {
         Task {
             guard var lost = await closedPeriods() else { return }
-            var pauses: [NodeID: (rounds: Int, endsInRound: Int)] = [:]
+            var pauses: [NodeID: (failures: Int, endsInRound: Int)] = [:]
             for round in 0... {
                 try? await Task.sleep(for: .seconds(configuration.accounts.reconcileSeconds))
                 for (peer, address) in peers where round >= pauses[peer]?.endsInRound ?? 0 {
                     do { try await restore(&lost, from: peer, at: address) } catch {
-                        let rounds = min(2 * (pauses[peer]?.rounds ?? 1), Self.maxPauseRounds)
-                        pauses[peer] = (rounds, round + rounds)
+                        let failures = (pauses[peer]?.failures ?? 0) + 1
+                        pauses[peer] = (failures, round + Self.pauseRounds.pause(afterFailures: failures))
                         log.warning("lost usage records are not restored yet: node=\(peer) reason=\(error)")
                     }
                 }

@@ -7,9 +7,6 @@ import Transport
 
 /// `meshnode events`: prints mesh events, one per line. With `--follow`, streams new events across node restarts.
 package enum EventsCommand {
-    /// Bounds of the reconnect backoff, in seconds.
-    private static let (minimumBackoffSeconds, maximumBackoffSeconds): (UInt32, UInt32) = (1, 16)
-
     package static func run(_ invocation: Invocation) throws(CommandFailure) {
         let client = try NodeClient(invocation)
         let filter = EventFilter(
@@ -21,20 +18,22 @@ package enum EventsCommand {
             return true
         }
         let follows = invocation.flag(.follow)
-        var backoffSeconds = minimumBackoffSeconds
+        var backoffSeconds = Backoff<UInt32>(first: 1, limit: 16)
         var (hasListened, didReportProblem) = (false, false)
         while true {
             let before = stream.last
             let problem = try listen(stream, client, follows: follows, isFirst: !hasListened)
             guard follows else { return }
             hasListened = true
-            if stream.last > before { (backoffSeconds, didReportProblem) = (minimumBackoffSeconds, false) }
+            if stream.last > before {
+                backoffSeconds.reset()
+                didReportProblem = false
+            }
             if let problem, !didReportProblem {
                 Output.note("\(problem); will resume after event \(stream.last) as soon as possible")
                 didReportProblem = true
             }
-            sleep(backoffSeconds)
-            backoffSeconds = min(backoffSeconds * 2, maximumBackoffSeconds)
+            sleep(backoffSeconds.next())
         }
     }
 

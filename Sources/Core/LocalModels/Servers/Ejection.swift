@@ -1,3 +1,5 @@
+import Base
+
 /// Decides from requests, not from health checks, whether a server of a pool is left out (after Envoy's outlier detection).
 ///
 /// An ejected server gets one request as a test after 8 s, then after 16, 32 and every 64 s. Any complete answer ends the ejection. Times are in
@@ -5,11 +7,9 @@
 struct Ejection: Sendable, Equatable {
     /// Failures in a row that eject a server.
     static let maxFailures = 3
-    static let firstPause: UInt64 = 8_000_000_000
-    static let longestPause: UInt64 = 64_000_000_000
 
     private var failures = 0
-    private var pause = firstPause
+    private var pause = Backoff<UInt64>(first: 8_000_000_000, limit: 64_000_000_000)
     /// When the next test is due; nil unless the server is ejected.
     private var testAt: UInt64?
     /// When the server was last found to hang.
@@ -32,7 +32,7 @@ struct Ejection: Sendable, Equatable {
         eject(now: now)
     }
 
-    private mutating func eject(now: UInt64) { testAt = testAt ?? now + pause }
+    private mutating func eject(now: UInt64) { testAt = testAt ?? now + pause.next() }
 
     /// Notes a request whose response is overdue, though it may just be long.
     ///
@@ -53,7 +53,6 @@ struct Ejection: Sendable, Equatable {
     mutating func onTest(now: UInt64) {
         needsSecondOpinion = false
         guard isEjected else { return }
-        pause = min(2 * pause, Self.longestPause)
-        testAt = now + pause
+        testAt = now + pause.next()
     }
 }

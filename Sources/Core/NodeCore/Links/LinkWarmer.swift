@@ -17,7 +17,7 @@ package struct LinkWarmer: Sendable {
     /// Timeout for the maintenance of one link.
     private static let maintenanceNanoseconds: UInt64 = 15_000_000_000
     /// Maximum backoff of a failing link, in nanoseconds.
-    private static let maxBackoff: UInt64 = 30_000_000_000
+    private static let backoff = Backoff<UInt64>(first: 1_000_000_000, limit: 30_000_000_000)
     /// How many spare connections to one node are dialed at once.
     private static let maxSpareDials = 8
 
@@ -110,7 +110,7 @@ package struct LinkWarmer: Sendable {
             }
         } catch {
             // The node or a carrier may be at its limit.
-            entry.sparesNotBefore = context.loop.now &+ Self.maxBackoff
+            entry.sparesNotBefore = context.loop.now &+ Self.backoff.limit
             log("no spare connection to \(link.node): \(error.message)")
         }
     }
@@ -133,8 +133,8 @@ package struct LinkWarmer: Sendable {
         } catch {
             if error.code == .timedOut || error.code == .handshakeCut { state.window = max(state.window / 2, 2) }
             (entry.failures, entry.isUp) = (entry.failures + 1, false)
-            let backoff = UInt64(1_000_000_000) << UInt64(min(entry.failures - 1, 5))
-            entry.notBefore = context.loop.now &+ min(backoff, Self.maxBackoff) / 100 * .random(in: 50...100)
+            let pause = Self.backoff.pause(afterFailures: entry.failures)
+            entry.notBefore = context.loop.now &+ pause / 100 * .random(in: 50...100)
             log("no link to \(link.node): \(error.message)")
         }
     }

@@ -32,8 +32,7 @@ package final class ReverseConnectionPool: Sendable {
 
     /// A relay is no longer announced after this long without a reverse connection. All of them may be claimed for a moment.
     private static let graceNanoseconds: UInt64 = 3_000_000_000
-    private static let initialBackoff: UInt64 = 250_000_000
-    private static let maxBackoff: UInt64 = 15_000_000_000
+    private static let backoff = Backoff<UInt64>(first: 250_000_000, limit: 15_000_000_000)
     private static let connectNanoseconds: UInt64 = 10_000_000_000
 
     /// - Parameters:
@@ -69,7 +68,7 @@ package final class ReverseConnectionPool: Sendable {
 
     private func maintainConnection(_ relay: Int, _ context: WorkerContext, _ worker: Worker) async {
         let alarm = Alarm(loop: context.loop)
-        var backoff = Self.initialBackoff
+        var backoff = Self.backoff
         var quickCalls = 0
         while true {
             let isRegistered = Flag()
@@ -77,18 +76,17 @@ package final class ReverseConnectionPool: Sendable {
             do throws(TransportError) {
                 let stream = try await register(at: relay, context, isRegistered)
                 recordState(relay, isRegistered, isIdle: false, now: context.loop.now)
-                backoff = Self.initialBackoff
+                backoff.reset()
                 if let socket = stream.release() { worker.serve(over: socket, service) } else { stream.close() }
                 // Throttle, because a relay that hands out bogus calls would cause endless handshakes.
                 quickCalls = context.loop.now &- startedAt < Self.quickNanoseconds ? quickCalls + 1 : 0
-                if quickCalls >= Self.maxConsecutiveQuickCalls { await alarm.sleep(nanoseconds: Self.initialBackoff) }
+                if quickCalls >= Self.maxConsecutiveQuickCalls { await alarm.sleep(nanoseconds: backoff.first) }
             } catch {
                 let wasRegistered = isRegistered.isUp
                 recordState(relay, isRegistered, isIdle: false, now: context.loop.now)
-                if wasRegistered { backoff = Self.initialBackoff }
+                if wasRegistered { backoff.reset() }
                 log("carrier \(relays[relay].target): \(error.message)")
-                await alarm.sleep(nanoseconds: UInt64(Double(backoff) * Double.random(in: 0.5...1.5)))
-                backoff = min(backoff * 2, Self.maxBackoff)
+                await alarm.sleep(nanoseconds: UInt64(Double(backoff.next()) * Double.random(in: 0.5...1.5)))
             }
         }
     }

@@ -1,3 +1,4 @@
+import Base
 import Gossip
 import Selection
 
@@ -16,14 +17,12 @@ package struct ProbeSchedule: Sendable {
 
     /// The requests for which a model was loaded go first.
     static let firstDelaySeconds = 1.0
-    /// The pause before a repeat, which doubles up to the maximum.
-    static let repeatSeconds = 30.0
-    static let maxRepeatSeconds = 3600.0
     /// A server that never answers is asked this often.
     static let maxUnanswered = 4
 
     private var phase = Phase.new
-    private var pauseSeconds = repeatSeconds
+    /// The pause before a repeat.
+    private var pauseSeconds = Backoff(first: 30.0, limit: 3600)
     private var unanswered = 0
     package private(set) var results: ProbeResults?
     /// Nil if the last probe had results.
@@ -78,7 +77,6 @@ package struct ProbeSchedule: Sendable {
             phase = .done
             return
         }
-        phase = .repeats(at: now + pauseSeconds)
-        pauseSeconds = min(2 * pauseSeconds, Self.maxRepeatSeconds)
+        phase = .repeats(at: now + pauseSeconds.next())
     }
 }

@@ -77,7 +77,7 @@ package struct MemoryVersion1: Decodable {
         memory.backoff.count = failures
         memory.backoff.until = pausedUntil
         memory.backoff.failure = failure.map {
-            Backoff.Failure(stage: .start, cause: String($0.trimmingPrefix("its last job ")), at: pausedUntil)
+            JobFailures.Failure(stage: .start, cause: String($0.trimmingPrefix("its last job ")), at: pausedUntil)
         }
         return memory
     }

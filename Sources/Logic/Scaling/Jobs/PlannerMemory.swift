@@ -29,7 +29,7 @@ extension Planner {
         /// A day of the calendar, counted from 1970, and what jobs for guests have used on it.
         var day = 0
         package internal(set) var guestHours = Hours()
-        package internal(set) var backoff = Backoff()
+        package internal(set) var backoff = JobFailures()
         var avoidedHosts = AvoidedHosts()
         /// Nil unless the model has had servers in a shared job.
         var gpuHistory: GPUHistory?

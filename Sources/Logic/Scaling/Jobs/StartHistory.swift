@@ -1,3 +1,5 @@
+import Base
+
 /// The latest measurements of one part of a start, in seconds.
 struct Samples: Codable, Sendable, Equatable {
     /// Oldest first.
@@ -11,7 +13,7 @@ struct Samples: Codable, Sendable, Equatable {
 }
 
 /// The pause after jobs that have failed.
-package struct Backoff: Codable, Sendable, Equatable {
+package struct JobFailures: Codable, Sendable, Equatable {
     struct Failure: Codable, Sendable, Equatable {
         enum Stage: String, Codable, Sendable {
             case submission, start, service
@@ -45,11 +47,10 @@ package struct Backoff: Codable, Sendable, Equatable {
     mutating func record(_ failure: Failure) {
         self.failure = failure
         guard failure.at >= until else { return }
-        let doubled = Thresholds.backoffSeconds.lowerBound * Double(1 << min(count, 16))
         let isRejection = failure.stage == .submission
         let limit = isRejection ? Thresholds.maxRejectionBackoffSeconds : Thresholds.backoffSeconds.upperBound
-        until = failure.at + min(doubled, limit)
         count += 1
+        until = failure.at + Backoff(first: Thresholds.backoffSeconds.lowerBound, limit: limit).pause(afterFailures: count)
     }
 }
 

@@ -215,7 +215,7 @@ extension Planner {
     private mutating func adoptServer(now: Double) {
         addDirectJob(reason: "it was found running", startedAt: now)
         memory.jobs[0].run?.readyAt = now
-        memory.backoff = Backoff()
+        memory.backoff = JobFailures()
         graceUntil = now + Thresholds.firstRequestGraceSeconds
         direct.hasRunSinceStop = true
     }
@@ -230,7 +230,7 @@ extension Planner {
     }
 
     /// A start that has failed is not stopped, because its server may still come, and is then used.
-    mutating func abandon(_ index: Int, at stage: Backoff.Failure.Stage, now: Double) {
+    mutating func abandon(_ index: Int, at stage: JobFailures.Failure.Stage, now: Double) {
         memory.jobs[index].phase = .ended(at: now)
         guard stage == .start, settings.direct?.isCommand == true else { return }
         direct.abandonedAt = now
@@ -239,7 +239,7 @@ extension Planner {
 
     /// The server is gone. Only a request or a pin starts another.
     private mutating func forget(_ index: Int, now: Double) {
-        if !memory.jobs[index].isPending { memory.backoff = Backoff() }
+        if !memory.jobs[index].isPending { memory.backoff = JobFailures() }
         memory.jobs[index].phase = .ended(at: now)
         direct.runsSince = nil
         setDemand(0, "its server has stopped")

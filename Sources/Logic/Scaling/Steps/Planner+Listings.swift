@@ -276,7 +276,7 @@ extension Planner {
             memory.jobs[index].id = id
             memory.jobs[index].visibleAt = now
             memory.jobs[index].phase = .queued(Job.Wait(since: job.submittedAt, ordinarySince: job.submittedAt))
-            if memory.backoff.failure?.stage == .submission { memory.backoff = Backoff() }
+            if memory.backoff.failure?.stage == .submission { memory.backoff = JobFailures() }
             requireListing(since: now + 2)
             return [.report(.submitted, memory.jobs[index], reason: job.reason)]
         case .failure(let error):

@@ -175,7 +175,7 @@ extension Planner {
     }
 
     /// Gives a job up, and pauses before the next, unless that can try other GPUs.
-    mutating func fail(_ index: Int, at stage: Backoff.Failure.Stage, _ cause: String, now: Double) -> Directive {
+    mutating func fail(_ index: Int, at stage: JobFailures.Failure.Stage, _ cause: String, now: Double) -> Directive {
         memory.jobs[index].hasFailed = true
         memory.jobs[index].detail = cause
         memory.jobs[index].release = Job.Release(reason: "it \(cause)")
@@ -183,7 +183,7 @@ extension Planner {
         if memory.jobs[index].assignment != nil, triesOtherGPUs(now: now) {
             return .report(.failed, memory.jobs[index], reason: "it \(cause), and tries other GPUs")
         }
-        memory.backoff.record(Backoff.Failure(stage: stage, cause: cause, at: now))
+        memory.backoff.record(JobFailures.Failure(stage: stage, cause: cause, at: now))
         if !memory.jobs.contains(where: \.isLive) { setDemand(0, "no request since its last job failed") }
         if settings.direct != nil { abandon(index, at: stage, now: now) }
         return .report(.failed, memory.jobs[index], reason: "it \(cause)")

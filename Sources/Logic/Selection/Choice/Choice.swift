@@ -1,3 +1,4 @@
+import Base
 import Gossip
 
 /// Why a site was chosen, as reported in `X-Mesh-Route`.
@@ -265,7 +266,7 @@ extension Choice {
     /// Whether a candidate is in backoff after failures. After the backoff, one request at a time tests whether it has recovered.
     func isInBackoff(_ load: LiveLoad.Sample, now: UInt64) -> Bool {
         guard load.failed != 0 else { return false }
-        let backoff = min(settings.failureRest << UInt64(min(max(load.failures - 1, 0), 16)), settings.longestRest)
+        let backoff = Backoff(first: settings.failureRest, limit: settings.longestRest).pause(afterFailures: load.failures)
         if now &- load.failed < backoff || load.failed > now { return load.failed <= now }
         return load.failures > 1 && load.tried > load.failed && now &- load.tried < settings.failureRest
     }

@@ -1,3 +1,4 @@
+import Base
 import Trust
 
 /// Caches token results, tracks the provider's outages and decides how to handle each caller. Pure: time is passed in.
@@ -49,7 +50,7 @@ struct IntrospectionMachine: Sendable {
     /// Consecutive server errors that count as an outage. A single error may be specific to one token.
     static let failuresForOutage = 3
     /// Maximum backoff between failing queries for a known token, in seconds.
-    static let maxRetrySeconds: UInt64 = 30
+    static let refreshPauseSeconds = Backoff<UInt64>(first: 1, limit: 30)
 
     init(_ settings: TokenCacheSettings) {
         self.settings = settings
@@ -156,8 +157,8 @@ struct IntrospectionMachine: Sendable {
             return .unavailable(retryAfterSeconds: retrySeconds(now), error.message)
         }
         accepted.update(digest) { entry in
-            entry.failures = min(entry.failures + 1, 16)
-            entry.refreshAt = now + min(UInt64(1) << UInt64(entry.failures - 1), Self.maxRetrySeconds) * 1_000_000_000
+            entry.failures += 1
+            entry.refreshAt = now + Self.refreshPauseSeconds.pause(afterFailures: entry.failures) * 1_000_000_000
         }
         return .active(entry.identity)
     }

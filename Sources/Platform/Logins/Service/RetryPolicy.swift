@@ -28,7 +28,8 @@ public struct RetryPolicy: Sendable {
         if let requested = error.retryAfterSeconds {
             return Double(requested) <= maxRetryAfterSeconds ? min(maxDelaySeconds, Double(max(0, requested))) : nil
         }
-        return min(maxDelaySeconds, initialDelaySeconds * Double(1 << min(retry, 16)) * (0.5 + jitter))
+        let backoff = Backoff(first: initialDelaySeconds * (0.5 + jitter), limit: maxDelaySeconds)
+        return backoff.pause(afterFailures: retry + 1)
     }
 
     /// Repeats a call until it succeeds, its error is final, or the retries are exhausted.

@@ -114,8 +114,8 @@ struct ComputeMachine: Sendable {
 
     /// Backoff in seconds after this many consecutive failures: doubled each time, with jitter.
     mutating func backoff(_ failures: Int) -> Double {
-        let doubled = settings.backoffSeconds * Double(1 << min(max(failures - 1, 0), 20))
-        return min(doubled, settings.maxBackoffSeconds) * (0.5 + jitter.unit() / 2)
+        let backoff = Backoff(first: settings.backoffSeconds, limit: settings.maxBackoffSeconds)
+        return backoff.pause(afterFailures: failures) * (0.5 + jitter.unit() / 2)
     }
 
     // MARK: - Ending tasks
