@@ -100,7 +100,7 @@ let package = Package(
         .target(name: "CGlobusFiles", path: "Sources/Platform/CLibraries/CGlobusFiles", cSettings: readableByValgrind),
         .target(name: "CJobFiles", path: "Sources/Platform/CLibraries/CJobFiles", cSettings: readableByValgrind),
 
-        module("Base", [], optimized + unchecked),
+        module("Base", ["CLinux"], optimized + unchecked),
         module("Transport", ["Base", "CLinux", "COpenSSL", "CCurl"], optimizedInReleases + unchecked),
         module("Trust", ["Base", "COpenSSL"], optimizedInReleases),
         module("Gossip"),
@@ -151,7 +151,7 @@ let package = Package(
                 "Attachment/\($0).py"
             }
                 + ["Launchers/jobs.py"]),
-        capability("Usage", ["CCurl"], hasSettings: true),
+        capability("Usage", hasSettings: true),
         capability("UserPage", ["ClientSetup", "Console"], hasSettings: true, builtWith: unoptimized),
 
         commands("CommandLine", ["ClientSetup"]),

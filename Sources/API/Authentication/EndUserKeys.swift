@@ -55,8 +55,8 @@ package final class EndUserKeys: Sendable {
 
     private static func verifiedClaims(_ token: String, secret: [UInt8], nowSeconds: UInt64) throws(APIError) -> WireValue {
         let parts = token.split(separator: ".", omittingEmptySubsequences: false).map(String.init)
-        func json(_ part: String) -> WireValue? { try? WireJSON.parse(try Base64.decodeURL(part)) }
-        guard parts.count == 3, let signature = try? Base64.decodeURL(parts[2]) else {
+        func json(_ part: String) -> WireValue? { Base64.decodeURL(part).flatMap { try? WireJSON.parse($0) } }
+        guard parts.count == 3, let signature = Base64.decodeURL(parts[2]) else {
             throw invalid("is not a signed token")
         }
         guard constantTimeEqual(signature, Digest.hmac(Array("\(parts[0]).\(parts[1])".utf8), key: secret)) else {

@@ -1,7 +1,6 @@
 import APITypes
 import Base
 import Dialects
-import FoundationEssentials
 import LocalModels
 import OperatingSystem
 
@@ -96,12 +95,12 @@ final class Compaction: ResponseRewriter {
     /// Distinguishes MeshNode's summaries from other providers' opaque ones. Nothing is encrypted, since the summary belongs to the client.
     private static let summaryPrefix = "meshnode-summary:"
 
-    private static func pack(_ summary: String) -> String { summaryPrefix + Data(summary.utf8).base64EncodedString() }
+    private static func pack(_ summary: String) -> String { summaryPrefix + Base64.encode(Array(summary.utf8)) }
 
     /// A plain message, which every server understands, in place of a compaction item's `encrypted_content`; nil if no node created that.
     static func message(for content: String) -> [UInt8]? {
         guard content.hasPrefix(summaryPrefix),
-            let data = Data(base64Encoded: Data(content.utf8.dropFirst(summaryPrefix.count)))
+            let data = Base64.decode(String(content.dropFirst(summaryPrefix.count)))
         else { return nil }
         return WireValue.members([
             "type": .string("message"), "role": .string("user"),

@@ -1,5 +1,4 @@
 import Base
-import CCurl
 import Configuration
 import Gossip
 import OperatingSystem
@@ -114,10 +113,8 @@ final class TraceExporter: Sendable {
             logFailure("it answered \(response.status)")
             // The retryable statuses according to the OTLP specification.
             guard [429, 502, 503, 504].contains(response.status), let pause else { break }
-            let retryAfter =
-                response.field("retry-after").map { Double($0) ?? Double(curl_getdate($0, nil) - time(nil)) } ?? pause
-            let requested = retryAfter.isFinite ? retryAfter : pause
-            try? await Task.sleep(for: .seconds(min(max(requested, pause), Self.maxPauseSeconds)))
+            let requested = response.field("retry-after").flatMap { RetryAfter.seconds($0, nowSeconds: wallSeconds()) }
+            try? await Task.sleep(for: .seconds(min(max(Double(requested ?? 0), pause), Self.maxPauseSeconds)))
         }
         return count
     }

@@ -170,7 +170,7 @@ extension VerifiedRecord {
         }
         var chain: [Certificate] = []
         do throws(TrustError) {
-            for entry in encoded { chain.append(try Certificate(der: try Base64.decode(entry.text ?? "-"))) }
+            for entry in encoded { chain.append(try Certificate(base64: entry.text ?? "-")) }
         } catch { throw .wrong("certificate \(chain.count + 1) of its chain is damaged: \(error.message)") }
         return chain
     }

@@ -1,3 +1,4 @@
+import FoundationEssentials
 import Transport
 
 extension HostAndPort {
@@ -58,24 +59,16 @@ package struct WebAddress: Hashable, Sendable {
 
     /// Parses a URL such as `http://127.0.0.1:8000/v1`. Returns nil for any other form.
     package init?(_ text: String) {
-        guard text.utf8.count <= Self.maxBytes, Names.isVisible(text) else { return nil }
-        guard !text.utf8.contains(where: { "\"<>\\^`{|}?#".utf8.contains($0) }) else { return nil }
-        let schemes = ["http": 80, "https": 443]
-        guard let colon = text.utf8.firstIndex(of: UInt8(ascii: ":")), text[colon...].hasPrefix("://") else { return nil }
-        let scheme = text[..<colon].lowercased()
-        guard let defaultPort = schemes[scheme] else { return nil }
-        let rest = text[colon...].dropFirst(3)
-        let slash = rest.firstIndex(of: "/") ?? rest.endIndex
-        let authority = rest[..<slash]
-        if let peer = HostAndPort(String(authority)), peer.port > 0 {
-            (host, port) = (peer.host, peer.port)
-        } else if let bareHost = HostAndPort.host(String(authority)) {
-            (host, port) = (bareHost, defaultPort)
-        } else {
-            return nil
-        }
+        guard text.utf8.count <= Self.maxBytes, let url = URLComponents(string: text, encodingInvalidCharacters: false),
+            url.user == nil, url.query == nil, url.fragment == nil,
+            let scheme = url.scheme?.lowercased(), let defaultPort = ["http": 80, "https": 443][scheme],
+            let host = HostAndPort.host(url.encodedHost ?? ""),
+            let port = url.rangeOfPort.map({ HostAndPort.port(text[$0]) }) ?? defaultPort, port > 0
+        else { return nil }
         self.scheme = scheme
-        path = String(rest[slash...])
+        self.host = host
+        self.port = port
+        path = url.percentEncodedPath
     }
 }
 

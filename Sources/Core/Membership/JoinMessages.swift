@@ -1,3 +1,4 @@
+import Base
 import Configuration
 import OperatingSystem
 import Transport
@@ -82,7 +83,7 @@ package enum EncodedCertificates {
 
     package static func decode(_ encoded: [String], atMost: Int) throws(TrustError) -> [Certificate] {
         guard encoded.count <= atMost else { throw TrustError(.limitExceeded, "more than \(atMost) certificates") }
-        return try encoded.map { (text) throws(TrustError) in try Certificate(der: try Base64.decode(text)) }
+        return try encoded.map { (text) throws(TrustError) in try Certificate(base64: text) }
     }
 }
 

@@ -51,7 +51,7 @@ package final class KnownAuthorities: Sendable {
                 continue
             }
             let notBefore =
-                parsed[identity.certificate] ?? (try? Certificate(der: Base64.decode(identity.certificate)))?.notBefore
+                parsed[identity.certificate] ?? (try? Certificate(base64: identity.certificate))?.notBefore
                 ?? .min
             current[identity.certificate] = notBefore
             let isOneWord = identity.mesh.utf8.count <= 512 && identity.mesh.utf8.allSatisfy { $0 > 0x20 }

@@ -113,8 +113,8 @@ package final class PeerGate: Sendable {
         let leaf: Certificate
         var intermediates: [Certificate] = []
         do throws(TrustError) {
-            leaf = try Certificate(der: try Base64.decode(encoded))
-            for issuer in issuers { intermediates.append(try Certificate(der: try Base64.decode(issuer))) }
+            leaf = try Certificate(base64: encoded)
+            for issuer in issuers { intermediates.append(try Certificate(base64: issuer)) }
         } catch { throw .malformed }
         do throws(PeerRefusal) {
             let identity = try current.verify(
@@ -173,7 +173,7 @@ package final class PeerGate: Sendable {
     }
 
     package static func decode(_ encoded: String) -> Certificate? {
-        (try? Base64.decode(encoded)).flatMap { try? Certificate(der: $0) }
+        try? Certificate(base64: encoded)
     }
 }
 

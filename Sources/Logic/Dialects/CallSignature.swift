@@ -1,5 +1,4 @@
 import Base
-import FoundationEssentials
 
 /// Gemini's signature of a tool call, which it needs back in later turns.
 ///
@@ -12,8 +11,7 @@ enum CallSignature {
         guard let signature = call?["extra_content"]?["google"]?["thought_signature"]?.text, !signature.isEmpty else {
             return id
         }
-        let base64 = Data(signature.utf8).base64EncodedString()
-        return id + marker + base64.replacing("+", with: "-").replacing("/", with: "_").filter { $0 != "=" }
+        return id + marker + Base64.encodeURL(Array(signature.utf8))
     }
 
     /// Separates what `signedID` has joined.
@@ -21,9 +19,7 @@ enum CallSignature {
         guard let id, id.encodedText?.contains(marker) == true,
             let text = id.text, let range = text.firstRange(of: marker)
         else { return (id ?? .null, nil) }
-        let base64 = text[range.upperBound...].replacing("-", with: "+").replacing("_", with: "/")
-        let padding = String(repeating: "=", count: (4 - base64.count % 4) % 4)
-        guard let signature = Data(base64Encoded: base64 + padding) else { return (id, nil) }
+        guard let signature = Base64.decodeURL(String(text[range.upperBound...])) else { return (id, nil) }
         return (.string(String(text[..<range.lowerBound])), String(decoding: signature, as: UTF8.self))
     }
 

@@ -1,4 +1,4 @@
-import FoundationEssentials
+import Base
 
 /// A file that a request carries in base64.
 package enum EmbeddedFile {
@@ -11,7 +11,7 @@ package enum EmbeddedFile {
     /// The file's text; nil if its media type is not textual or it is not UTF-8.
     static func text(mediaType: some StringProtocol, base64: some StringProtocol) -> String? {
         let type = mediaType.split(separator: ";").first.map { $0.lowercased() } ?? ""
-        guard type.hasPrefix("text/") || textTypes.contains(type), let data = Data(base64Encoded: String(base64)) else {
+        guard type.hasPrefix("text/") || textTypes.contains(type), let data = Base64.decode(String(base64)) else {
             return nil
         }
         return String(validating: data, as: UTF8.self)

@@ -1,5 +1,4 @@
 import Base
-import FoundationEssentials
 import Transport
 
 /// Asks a chat completions server to think, or not to. Some servers go by `reasoning_effort`, and others only by their chat template's options.
@@ -47,14 +46,16 @@ package enum Thought {
 
     /// An opaque token for a client that does not keep the text: a `signature` or `encrypted_content`. It is not encrypted, because the thought
     /// belongs to the client and any site must be able to read it.
-    static func token(_ text: String) -> String { marker + Data(text.utf8).base64EncodedString() }
+    static func token(_ text: String) -> String { marker + Base64.encode(Array(text.utf8)) }
 
     /// The thought in a token; nil if it is empty or not a node's.
     static func text(token: WireValue?) -> String? {
         guard let token = token?.text?.utf8, token.count > marker.utf8.count, token.starts(with: marker.utf8) else {
             return nil
         }
-        return Data(base64Encoded: Data(token.dropFirst(marker.utf8.count))).map { String(decoding: $0, as: UTF8.self) }
+        return Base64.decode(String(decoding: token.dropFirst(marker.utf8.count), as: UTF8.self)).map {
+            String(decoding: $0, as: UTF8.self)
+        }
     }
 
     /// The one name under which a server reads thoughts.

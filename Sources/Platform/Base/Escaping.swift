@@ -20,6 +20,25 @@ public func percentEncoded(_ text: String) -> String {
     return encoded
 }
 
+/// `%41` → `A`, and in a query `+` → space; nil when malformed or not UTF-8.
+public func decodePercent(_ bytes: some Sequence<UInt8>, plusIsSpace: Bool = false) -> String? {
+    func hexDigit(_ byte: UInt8) -> Int? { Character(Unicode.Scalar(byte)).hexDigitValue }
+    var decoded: [UInt8] = []
+    var iterator = bytes.makeIterator()
+    while let byte = iterator.next() {
+        switch byte {
+        case UInt8(ascii: "+") where plusIsSpace: decoded.append(32)
+        case UInt8(ascii: "%"):
+            guard let high = iterator.next().flatMap(hexDigit), let low = iterator.next().flatMap(hexDigit) else {
+                return nil
+            }
+            decoded.append(UInt8(high << 4 | low))
+        default: decoded.append(byte)
+        }
+    }
+    return String(validating: decoded, as: UTF8.self)
+}
+
 /// Text in single quotes, as one word of a POSIX shell.
 public func shellQuoted(_ text: String) -> String {
     // Iterate over scalars, because a character may combine a quote with an accent.
@@ -50,19 +69,6 @@ public func prometheusEscaped(_ value: String) -> String {
         default: text.unicodeScalars.append(scalar)
         }
     }
-}
-
-/// Base64 (RFC 4648 §4) with padding, on one line. Keys and tokens use `Base64` in `Trust`, which leaves the work to OpenSSL.
-public func base64Encoded(_ bytes: [UInt8]) -> String {
-    let alphabet = Array("ABCDEFGHIJKLMNOPQRSTUVWXYZabcdefghijklmnopqrstuvwxyz0123456789+/".utf8)
-    var text: [UInt8] = []
-    for start in stride(from: 0, to: bytes.count, by: 3) {
-        let group = (0..<3).reduce(0) { $0 << 8 | Int(start + $1 < bytes.count ? bytes[start + $1] : 0) }
-        for digit in 0..<4 {
-            text.append(start + digit <= bytes.count ? alphabet[group >> (18 - 6 * digit) & 63] : UInt8(ascii: "="))
-        }
-    }
-    return String(decoding: text, as: UTF8.self)
 }
 
 extension String {

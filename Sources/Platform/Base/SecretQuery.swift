@@ -20,17 +20,7 @@ public struct SecretQuery: Hashable, Sendable {
     /// A server's error without the query's values.
     public func hidingValues(in error: [UInt8]) -> [UInt8] {
         let values = text.split(separator: "&").compactMap { $0.split(separator: "=", maxSplits: 1).last }
-        return values.flatMap { [String($0), Self.decoded($0)] }.reduce(error) { $0.hiding(key: $1) }
-    }
-
-    private static func decoded(_ value: Substring) -> String {
-        let parts = value.split(separator: "%", omittingEmptySubsequences: false)
-        var bytes = Array(parts[0].utf8)
-        for part in parts.dropFirst() {
-            guard let byte = UInt8(part.prefix(2), radix: 16) else { return String(value) }
-            bytes += [byte] + part.dropFirst(2).utf8
-        }
-        return String(decoding: bytes, as: UTF8.self)
+        return values.flatMap { [String($0), decodePercent($0.utf8) ?? String($0)] }.reduce(error) { $0.hiding(key: $1) }
     }
 }
 

@@ -1,16 +1,13 @@
+import CLinux
 import Glibc
 
-/// Parses RFC 3339 timestamps, and formats them in UTC.
+/// Parses timestamps, and formats them in UTC.
 public enum Timestamp {
     /// 9999-12-31T23:59:59.999Z.
     private static let maxMilliseconds: UInt64 = 253_402_300_799_999
 
     /// The current time, to the second.
-    public static var now: String {
-        var time = timespec()
-        clock_gettime(CLOCK_REALTIME, &time)
-        return text(seconds: time.tv_sec)
-    }
+    public static var now: String { text(seconds: wallSeconds()) }
 
     /// - Parameter seconds: Unix time, clamped to the end of the year 9999.
     public static func text(seconds: some BinaryInteger) -> String { format(seconds, "%Y-%m-%dT%H:%M:%SZ") }
@@ -40,45 +37,42 @@ public enum Timestamp {
     ///
     /// A space counts as the offset's `+`, because that is what a query string makes of it.
     public static func milliseconds(_ text: String) -> UInt64? {
-        let bytes = Array(text.utf8)
-        guard (20...40).contains(bytes.count), "Tt ".utf8.contains(bytes[10]) else { return nil }
-        for (index, mark) in [(4, "-"), (7, "-"), (13, ":"), (16, ":")] where bytes[index] != mark.utf8.first { return nil }
-        func number(_ range: Range<Int>) -> Int? {
-            var value = 0
-            for byte in bytes[range] {
-                guard byte >= 48, byte <= 57 else { return nil }
-                value = value * 10 + Int(byte - 48)
-            }
-            return value
-        }
-        guard let year = number(0..<4), year >= 1970, let month = number(5..<7), (1...12).contains(month),
-            let day = number(8..<10), let hour = number(11..<13), hour < 24, let minute = number(14..<16), minute < 60,
-            let second = number(17..<19), second <= 60
-        else { return nil }
         var parts = tm()
-        (parts.tm_year, parts.tm_mon, parts.tm_mday) = (Int32(year - 1900), Int32(month - 1), Int32(day))
-        let midnight = timegm(&parts)
+        let text = text.uppercased()
+        guard var rest = read(text, as: "%FT%T", into: &parts) ?? read(text, as: "%F %T", into: &parts) else { return nil }
+        var thousandths: UInt64 = 0
+        if rest.first == "." {
+            let digits = rest.dropFirst().prefix(while: \.isNumber)
+            guard !digits.isEmpty, let fraction = UInt64((digits + "00").prefix(3)) else { return nil }
+            thousandths = fraction
+            rest = String(rest[digits.endIndex...])
+        }
+        guard read(rest.replacing(" ", with: "+"), as: "%z", into: &parts) == "" else { return nil }
+        return seconds(of: parts).map { UInt64(clamping: $0) * 1000 + thousandths }
+    }
+
+    /// Parses a time in UTC as `ctime` writes it, such as `Mon Dec  7 10:00:00 2026`, to seconds since 1970.
+    public static func seconds(ctime text: String) -> Int? {
+        var parts = tm()
+        return read(text, as: "%a %b %d %T %Y", into: &parts) == "" ? seconds(of: parts) : nil
+    }
+
+    /// Returns what follows the pattern in the text; nil if the text does not begin with it.
+    private static func read(_ text: String, as pattern: String, into parts: inout tm) -> String? {
+        guard !text.utf8.contains(0) else { return nil }
+        return text.withCString { strptime($0, pattern, &parts).map { String(cString: $0) } }
+    }
+
+    /// Nil before 1970, and for what `strptime` lets pass but no calendar or clock has.
+    private static func seconds(of parts: tm) -> Int? {
+        var day = parts
+        day.tm_sec = 0
+        let minute = timegm(&day)
         // `timegm` normalizes an invalid day into another month.
-        guard parts.tm_mday == day else { return nil }
-        let zone = 19 + bytes[19...].prefix { $0 == UInt8(ascii: ".") || (48...57).contains($0) }.count
-        var thousandths = 0
-        if zone > 19 {
-            let digits = min(3, zone - 20)
-            guard bytes[19] == UInt8(ascii: "."), digits > 0, !bytes[20..<zone].contains(UInt8(ascii: ".")) else {
-                return nil
-            }
-            thousandths = (number(20..<20 + digits) ?? 0) * [100, 10, 1][digits - 1]
+        guard day.tm_mday == parts.tm_mday, minute >= 0, parts.tm_sec <= 60, abs(parts.tm_gmtoff) < 86_400 else {
+            return nil
         }
-        var offsetMinutes = 0
-        if bytes.count != zone + 1 || bytes[zone] | 0x20 != UInt8(ascii: "z") {
-            // `date +%z` and Java write no colon.
-            guard bytes.count == zone + 5 || bytes.count == zone + 6 && bytes[zone + 3] == UInt8(ascii: ":"),
-                "+- ".utf8.contains(bytes[zone]), let hours = number(zone + 1..<zone + 3), hours < 24,
-                let minutes = number(bytes.count - 2..<bytes.count), minutes < 60
-            else { return nil }
-            offsetMinutes = (hours * 60 + minutes) * (bytes[zone] == UInt8(ascii: "-") ? -1 : 1)
-        }
-        return UInt64(clamping: midnight + (hour * 60 + minute - offsetMinutes) * 60 + second) * 1000 + UInt64(thousandths)
+        return minute + Int(parts.tm_sec) - parts.tm_gmtoff
     }
 }
 

@@ -2,10 +2,6 @@ import Base
 import Testing
 
 @Suite struct EscapingTests {
-    /// RFC 4648 §10.
-    @Test(arguments: [("", ""), ("f", "Zg=="), ("fo", "Zm8="), ("foo", "Zm9v"), ("foobar", "Zm9vYmFy"), ("ÿ?>", "w78/Pg==")])
-    func base64(text: String, encoded: String) { #expect(base64Encoded(Array(text.utf8)) == encoded) }
-
     @Test(arguments: [("aZ0-._~", "aZ0-._~"), ("a b/%20", "a%20b%2F%2520"), ("\né", "%0A%C3%A9")])
     func percent(text: String, encoded: String) { #expect(percentEncoded(text) == encoded) }
 

@@ -31,6 +31,12 @@ import Testing
         #expect(Timestamp.milliseconds(text).map { Timestamp.text(milliseconds: $0) } == "2026-11-25T14:03:00.000Z")
     }
 
+    @Test(arguments: [
+        ("Mon Dec  7 10:00:00 2026", Int?.some(1_796_637_600)), ("Mon Feb 30 10:00:00 2026", nil),
+        ("Mon Dec  7 10:00:00 2026 UTC", nil), ("Mon Dec  7 10:00:00 2026\0", nil),
+    ])
+    func ctime(_ text: String, _ seconds: Int?) { #expect(Timestamp.seconds(ctime: text) == seconds) }
+
     @Test func fractionsOfAnyLength() {
         #expect(Timestamp.milliseconds("1970-01-01T00:00:01Z") == 1000)
         #expect(Timestamp.milliseconds("1970-01-01T00:00:01.5Z") == 1500)

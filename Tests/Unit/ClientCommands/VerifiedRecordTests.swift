@@ -100,7 +100,7 @@ import Testing
         let document = try WireJSON.parse(try signed())
         let token = try #require(document["jws"]?.text)
         let parts = token.split(separator: ".").map(String.init)
-        let payload = try Base64.decodeURL(parts[1])
+        let payload = try #require(Base64.decodeURL(parts[1]))
         let other = WireJSON.write(
             try WireJSON.parse(payload).with("model", .string("org/another")), style: .compact)
         let forged = [parts[0], Base64.encodeURL(Array(other.utf8)), parts[2]].joined(separator: ".")

@@ -28,7 +28,8 @@ import Testing
         arguments: [
             ("http://127.0.0.1:8000/v1", "http", "127.0.0.1", 8000, "/v1"), ("https://h", "https", "h", 443, ""),
             ("HTTP://h.example.org/", "http", "h.example.org", 80, "/"), ("https://[::1]:9/a/b", "https", "::1", 9, "/a/b"),
-            ("https://[::1]", "https", "::1", 443, ""), ("http://my_service:1", "http", "my_service", 1, ""),
+            ("https://h/a%20b/../c:d@e", "https", "h", 443, "/a%20b/../c:d@e"), ("https://[::1]", "https", "::1", 443, ""),
+            ("http://my_service:1", "http", "my_service", 1, ""),
         ])
     func webAddress(text: String, scheme: String, host: String, port: Int, path: String) throws {
         let address = try #require(WebAddress(text))
@@ -43,6 +44,7 @@ import Testing
             "http://h#a", "http://h/a b", "http://-h", "http://h..i", "http://[::1", "http://::1", "http://[1.2.3.4]",
             "http://1.2.3.4.5",
             "http://256.1.1.1", "http://h\n", "http://é", " http://h", "http://[fe80::1%eth0]", "http://h:",
+            "http://h:99999999999999999999", "http://:p@h", "http://@h", "http://h?", "http://%68", "http://h/a\u{0}",
         ])
     func noWebAddress(text: String) { #expect(WebAddress(text) == nil) }
 

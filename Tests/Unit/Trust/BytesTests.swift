@@ -1,3 +1,4 @@
+import Base
 import Testing
 
 @testable import Trust
@@ -65,7 +66,7 @@ import Testing
         #expect(Random.bytes(33).count == 33)
         let tokens = Set((0..<100).map { _ in Random.token() })
         #expect(tokens.count == 100)
-        for token in tokens { #expect(try Base64.decodeURL(token).count == 32) }
+        for token in tokens { #expect(Base64.decodeURL(token)?.count == 32) }
     }
 }
 

@@ -23,7 +23,7 @@ final class LoginStates: Sendable {
 
         /// Reads a state without checking it.
         init(ofState state: String) {
-            self = (try? Base64.decodeURL(String(state.prefix(4))))?.first.flatMap(Self.init) ?? .keyForm
+            self = Base64.decodeURL(String(state.prefix(4)))?.first.flatMap(Self.init) ?? .keyForm
         }
 
         var cookie: String { self == .keyForm ? "meshnode_login" : "meshnode_page_login" }
@@ -71,7 +71,7 @@ final class LoginStates: Sendable {
 
     private static func secrets(in cookie: String) -> [String] {
         cookie.split(separator: ".").prefix(maxLoginsPerBrowser).map(String.init).filter {
-            (try? Base64.decodeURL($0)) != nil
+            Base64.decodeURL($0) != nil
         }
     }
 
@@ -79,7 +79,7 @@ final class LoginStates: Sendable {
     ///
     /// - Returns: the verifier; nil unless the state belongs to this browser, is unused and has not expired.
     func redeem(_ state: String, browser: String, issuer: String = globus, nowSeconds: UInt64) -> String? {
-        guard state.utf8.count <= Self.stateBytes * 2, let bytes = try? Base64.decodeURL(state),
+        guard state.utf8.count <= Self.stateBytes * 2, let bytes = Base64.decodeURL(state),
             bytes.count == Self.stateBytes
         else { return nil }
         let content = Array(bytes.dropLast(32))

@@ -1,5 +1,6 @@
 import Base
 import CLinux
+import Configuration
 import Globus
 import LocalModels
 import Transport
@@ -216,7 +217,7 @@ package final class GlobusBackend: Sendable {
     }
 
     private func firstStream(_ callback: Callback) -> FIRSTPayload.Stream? {
-        guard let address = CallbackAddress(settings.callbackURL) else { return nil }
+        guard let address = WebAddress(settings.callbackURL) else { return nil }
         return FIRSTPayload.Stream(
             host: address.host, port: address.port, scheme: address.scheme, task: callback.name, token: callback.secret)
     }
@@ -246,27 +247,6 @@ extension GlobusBackend {
 
     /// The path to which our function posts its response, followed by the task's name.
     package static let responsePath = "/resource_server/api/meshnode/answer/"
-}
-
-/// Scheme, host and port of the address that functions call back.
-struct CallbackAddress {
-    let scheme: String
-    let host: String
-    let port: Int
-
-    init?(_ url: String) {
-        let parts = url.split(separator: "/", omittingEmptySubsequences: false)
-        guard parts.count >= 3, parts[0] == "https:" || parts[0] == "http:", !parts[2].isEmpty else { return nil }
-        scheme = parts[0] == "https:" ? "https" : "http"
-        let authority = String(parts[2])
-        if let target = HostAndPort(authority) {
-            host = target.host
-            port = target.port
-        } else {
-            host = authority
-            port = scheme == "https" ? 443 : 80
-        }
-    }
 }
 
 extension GlobusBackend: TaskBackend {

@@ -53,7 +53,7 @@ struct TaskOutcomeHandler {
             }
             let body =
                 value["body"]?.text.map { Array($0.utf8) }
-                ?? value["bodyBase64"]?.text.flatMap { try? Base64.decode($0) } ?? []
+                ?? value["bodyBase64"]?.text.flatMap { Base64.decode($0) } ?? []
             let status = value["http"]?.integer
             let head = FunctionResponseHead.head(
                 status: status, contentType: value["contentType"]?.text, retryAfter: value["retryAfter"]?.integer,

@@ -69,7 +69,7 @@ struct LineResponse: Sendable {
         if isObjectOrArray { return body }
         let isText = contentType.isEmpty || contentType.hasPrefix("text/") || contentType.contains("json")
         if isText, let text = String(validating: body, as: UTF8.self) { return Array(jsonQuoted(text).utf8) }
-        return Array(#"{"content_type":\#(jsonQuoted(contentType)),"base64":"\#(base64Encoded(body))"}"#.utf8)
+        return Array(#"{"content_type":\#(jsonQuoted(contentType)),"base64":"\#(Base64.encode(body))"}"#.utf8)
     }
 
     private var isObjectOrArray: Bool {

@@ -181,12 +181,12 @@ final class Registrar: Enrolment {
         for name in join.names where HostAndPort.host(name.contains(":") ? "[\(name)]" : name) == nil {
             throw .badRequest("invalid host name or address")
         }
-        guard let secret = try? Base64.decodeURL(join.secret), secret.count == InviteToken.secretBytes else {
+        guard let secret = Base64.decodeURL(join.secret), secret.count == InviteToken.secretBytes else {
             throw .unknownInvite
         }
         let request: CertificateRequest
         do throws(TrustError) {
-            request = try CertificateRequest(der: try Base64.decode(join.request))
+            request = try CertificateRequest(base64: join.request)
         } catch { throw .badRequest(error.message) }
         let key = request.publicKey
         let names = join.names.map { $0.lowercased() }.filter { !SharedNames.isLoopback($0) }

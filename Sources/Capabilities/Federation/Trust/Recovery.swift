@@ -193,6 +193,6 @@ package struct Recovery: Sendable {
             trustService.ledger.revocation(site: node.site, node: node.node, notBefore: leaf.notBefore, now: PeerGate.now)
                 == nil,
             "\(node) was revoked")
-        return try trustService.issue(CertificateRequest(der: Base64.decode(request)), like: leaf, of: node, by: issuer)
+        return try trustService.issue(CertificateRequest(base64: request), like: leaf, of: node, by: issuer)
     }
 }

@@ -313,7 +313,7 @@ extension ClientKey {
     /// Returns a stored key if the node lists it, and it needs no renewal.
     static func keep(_ key: String?, among listed: [KeysCommand.Key], now: Int64) -> (key: String, summary: String)? {
         guard let key, let existing = listed.first(where: { $0.id == id(of: key) }) else { return nil }
-        if let end = existing.expiresAt.flatMap(Timestamp.seconds), end - now < renewalSeconds { return nil }
+        if let end = existing.expiresAt.flatMap(Timestamp.seconds(_:)), end - now < renewalSeconds { return nil }
         return (key, "kept, \(describe(existing))")
     }
 

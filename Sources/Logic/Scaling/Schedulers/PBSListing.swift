@@ -77,7 +77,7 @@ package enum PBSListing {
 
     private static func run(_ attributes: Attributes, now: Double) -> JobReport.Run? {
         guard let startedAt = attributes["stime"].flatMap(time) else { return nil }
-        // PBS counts only once the host has reported, and an endpoint with the function of release 0.2.0 withholds the count.
+        // PBS counts only once the host has reported.
         let sinceStart = attributes["job_state"] == "R" ? max(now - startedAt, 0) : 0
         let used = attributes["resources_used.walltime"].flatMap(SchedulerText.seconds) ?? sinceStart
         let walltime = attributes["Resource_List.walltime"].flatMap(SchedulerText.seconds)
@@ -129,12 +129,5 @@ package enum PBSListing {
         text.flatMap(time).map { max($0 - now, 0) }
     }
 
-    /// Reads a time in UTC as `ctime` writes it, such as `Mon Dec  7 10:00:00 2026`.
-    private static func time(_ text: Substring) -> Double? {
-        let words = text.fields(separatedBy: " ").filter { !$0.isEmpty }
-        let months: [Substring] = ["Jan", "Feb", "Mar", "Apr", "May", "Jun", "Jul", "Aug", "Sep", "Oct", "Nov", "Dec"]
-        guard words.count == 5, let month = months.firstIndex(of: words[1]), let day = Int(words[2]) else { return nil }
-        let date = [month + 1, day].map { $0 < 10 ? "0\($0)" : "\($0)" }.joined(separator: "-")
-        return Timestamp.seconds("\(words[4])-\(date)T\(words[3])Z").map { Double($0) }
-    }
+    private static func time(_ text: Substring) -> Double? { Timestamp.seconds(ctime: String(text)).map { Double($0) } }
 }

@@ -29,7 +29,7 @@ struct WireJSONWriter: ~Copyable {
         case .double(let value): buffer.append(value.isFinite ? PythonFloat.text(value) : "null")
         case .string(let text): string(text)
         case .encoded(let text): copiesSlices ? copy(text) : string(text.decoded)
-        case .bytes(let bytes): string(base64Encoded(bytes))
+        case .bytes(let bytes): string(Base64.encode(bytes))
         case .list(let items), .tuple(let items): array(items)
         case .dictionary(let pairs): object(pairs) { _, _ in }
         case .slice(let slice): copiesSlices ? copy(slice) : self.value(slice.expanded)
@@ -78,7 +78,7 @@ struct WireJSONWriter: ~Copyable {
     private func keyText(_ key: WireValue) -> String {
         switch key {
         case .string(let text): text
-        case .bytes(let bytes): base64Encoded(bytes)
+        case .bytes(let bytes): Base64.encode(bytes)
         default: WireJSON.write(key, style: style, ascii: ascii)
         }
     }

@@ -30,6 +30,7 @@
 
 extern void *memmem(const void *, size_t, const void *, size_t);
 extern void *memrchr(const void *, int, size_t);
+extern char *strptime(const char *, const char *, struct tm *);
 extern int accept4(int, struct sockaddr *, socklen_t *, int);
 extern int pipe2(int *, int);
 extern int sched_getaffinity(int, size_t, void *);

@@ -91,7 +91,7 @@ enum Embedding {
     /// Formats the vector for OpenAI's `encoding_format` `base64`: little-endian 32-bit floats as a quoted Base64 string (RFC 4648 §4).
     static func base64(_ vector: [Float]) -> String {
         let bytes = vector.flatMap { number in (0..<4).map { UInt8(truncatingIfNeeded: number.bitPattern >> ($0 * 8)) } }
-        return "\"\(base64Encoded(bytes))\""
+        return "\"\(Base64.encode(bytes))\""
     }
 }
 

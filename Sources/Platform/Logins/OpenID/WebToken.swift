@@ -15,7 +15,7 @@ public struct WebToken: Sendable {
     public init?(_ token: [UInt8]) {
         guard token.count <= Self.maxBytes else { return nil }
         let parts = token.split(separator: UInt8(ascii: "."), maxSplits: 3, omittingEmptySubsequences: false)
-        func decoded(_ index: Int) -> [UInt8]? { try? Base64.decodeURL(String(decoding: parts[index], as: UTF8.self)) }
+        func decoded(_ index: Int) -> [UInt8]? { Base64.decodeURL(ArraySlice(parts[index])) }
         guard parts.count == 3, let header = decoded(0).flatMap(WireValue.parseClaims), header.pairs != nil,
             let claims = decoded(1).flatMap(WireValue.parseClaims)
         else { return nil }
@@ -47,7 +47,7 @@ public struct WebToken: Sendable {
 
     /// Dex's subject is a protocol buffer of two strings, a user and a connector, in base64url.
     private var isFromDex: Bool {
-        guard var rest = claims["sub"]?.text.flatMap({ try? Base64.decodeURL($0)[...] }) else { return false }
+        guard var rest = claims["sub"]?.text.flatMap({ Base64.decodeURL($0)?[...] }) else { return false }
         for tag: UInt8 in [0x0A, 0x12] {
             guard rest.popFirst() == tag, let low = rest.popFirst() else { return false }
             let length = Int(low & 0x7F) | (low < 0x80 ? 0 : Int(rest.popFirst() ?? 0) << 7)
@@ -81,7 +81,7 @@ struct SigningKey: Sendable {
     static func all(in set: [WireValue], announced: [String]) -> [SigningKey] {
         set.prefix(maxKeys).compactMap { entry in
             func number(_ name: String) -> [UInt8] {
-                entry[name]?.text.flatMap { try? Base64.decodeURL(String($0.prefix { $0 != "=" })) } ?? []
+                entry[name]?.text.flatMap { Base64.decodeURL(String($0.prefix { $0 != "=" })) } ?? []
             }
             let key: PublicKey? =
                 switch (entry["kty"]?.text, entry["crv"]?.text) {

@@ -35,7 +35,7 @@ public final class HTTPProxy: Sendable {
 
     /// The value of `Proxy-Authorization`.
     var authorization: String? {
-        credentials.map { "Basic \(base64Encoded(Array("\($0.user):\($0.password)".utf8)))" }
+        credentials.map { "Basic \(Base64.encode(Array("\($0.user):\($0.password)".utf8)))" }
     }
 
     /// A pattern for hosts that bypass the proxy.

@@ -132,26 +132,6 @@ public final class HTTPExchange {
     public var clientIsGone: Bool { cancellation.receiverIsGone }
 }
 
-/// `%41` → `A`, and in a query `+` → space; nil when malformed or not UTF-8.
-public func decodePercent(_ bytes: some Sequence<UInt8>, plusIsSpace: Bool = false) -> String? {
-    var decoded: [UInt8] = []
-    var iterator = bytes.makeIterator()
-    while let byte = iterator.next() {
-        switch byte {
-        case UInt8(ascii: "+") where plusIsSpace: decoded.append(32)
-        case UInt8(ascii: "%"):
-            guard let high = iterator.next().flatMap(ByteClass.hexDigit),
-                let low = iterator.next().flatMap(ByteClass.hexDigit)
-            else {
-                return nil
-            }
-            decoded.append(high << 4 | low)
-        default: decoded.append(byte)
-        }
-    }
-    return String(validating: decoded, as: UTF8.self)
-}
-
 /// How far a request's body has been read.
 struct BodyProgress {
     enum Framing { case unknown, length(Int), chunked }

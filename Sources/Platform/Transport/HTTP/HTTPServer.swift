@@ -1,3 +1,4 @@
+import Base
 import CLinux
 import Glibc
 
@@ -458,11 +459,6 @@ final class DateHeaderCache {
     }
 
     private func render(_ now: Int) {
-        var moment = now
-        var parts = tm()
-        gmtime_r(&moment, &parts)
-        var text = [CChar](repeating: 0, count: 64)
-        let count = strftime(&text, 64, "Date: %a, %d %b %Y %H:%M:%S GMT\r\n", &parts)
-        bytes = text[..<count].map { UInt8(bitPattern: $0) }
+        bytes = Array("Date: \(Timestamp.httpDate(seconds: UInt64(clamping: now)))\r\n".utf8)
     }
 }

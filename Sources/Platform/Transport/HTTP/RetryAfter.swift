@@ -1,17 +1,15 @@
 import Base
+import CCurl
 
 /// Reads a `Retry-After` header (RFC 9110 §10.2.3).
-enum RetryAfter {
+public enum RetryAfter {
     static let maxBytes = 40
-    private static let months = ["Jan", "Feb", "Mar", "Apr", "May", "Jun", "Jul", "Aug", "Sep", "Oct", "Nov", "Dec"]
 
     /// - Parameter text: seconds, which some services give with a fraction, or a date such as `Sun, 06 Nov 1994 08:49:37 GMT`.
-    static func seconds(_ text: String, nowSeconds: UInt64) -> Int? {
+    public static func seconds(_ text: String, nowSeconds: UInt64) -> Int? {
         if let seconds = Double(text) { return Int(exactly: seconds.rounded(.up)) }
-        let words = text.split(separator: " ")
-        guard words.count == 6, let month = months.firstIndex(of: String(words[2])) else { return nil }
-        let digits = "0\(month + 1)".suffix(2)
-        return Timestamp.seconds("\(words[3])-\(digits)-\(words[1])T\(words[4])Z").map { Int($0) - Int(nowSeconds) }
+        let date = curl_getdate(text, nil)
+        return date < 0 ? nil : date - Int(nowSeconds)
     }
 }
 

@@ -1,3 +1,4 @@
+import CLinux
 import Glibc
 
 /// A worker's state. It is confined to the worker's loop and needs no locks.

@@ -232,3 +232,18 @@ extension Certificate {
         try PublicFile.write(path, pem + issuers.flatMap(\.pem))
     }
 }
+
+extension Certificate {
+    /// Reads DER in base64, as messages carry it.
+    public convenience init(base64: String) throws(TrustError) { try self.init(der: decodedDER(base64)) }
+}
+
+extension CertificateRequest {
+    /// Reads DER in base64, as messages carry it.
+    public init(base64: String) throws(TrustError) { try self.init(der: decodedDER(base64)) }
+}
+
+private func decodedDER(_ base64: String) throws(TrustError) -> [UInt8] {
+    guard let der = Base64.decode(base64) else { throw TrustError(.malformedEncoding, "not canonical base64 (RFC 4648)") }
+    return der
+}

@@ -70,7 +70,7 @@ public struct InviteToken: Sendable, Equatable {
         }
         let altered = TrustError(
             .malformedToken, "this invitation was truncated or altered: copy all of it again, on one line")
-        guard let decoded = try? Base64.decodedURL(bytes[Self.prefix.utf8.count...]) else { throw altered }
+        guard let decoded = Base64.decodeURL(bytes[Self.prefix.utf8.count...]) else { throw altered }
         let minBytes = 1 + Self.pinBytes + Self.secretBytes + Self.checksumBytes
         guard decoded.count > minBytes else { throw altered }
         let body = Array(decoded.dropLast(Self.checksumBytes))

@@ -1,3 +1,4 @@
+import Base
 import Glibc
 
 /// Replaces a federation's root without interrupting trust: add the new root, switch to an issuer under it, then drop the old root. This type

@@ -25,12 +25,12 @@ public enum JWS {
     /// - Returns: the token, ASCII.
     public static func sign(payload: [UInt8], type: String, key: PrivateKey, keyID: String) throws(TrustError) -> [UInt8] {
         guard payload.count <= maximumBytes / 2 else { throw TrustError(.limitExceeded, "too much to sign at once") }
-        var token = Base64.encodedURL(try JWSHeader.encode(type: type, keyID: keyID))
+        var token = Array(Base64.encodeURL(try JWSHeader.encode(type: type, keyID: keyID)).utf8)
         token.append(dot)
-        token += Base64.encodedURL(payload)
+        token += Base64.encodeURL(payload).utf8
         let signature = try key.signES256(token)
         token.append(dot)
-        token += Base64.encodedURL(signature)
+        token += Base64.encodeURL(signature).utf8
         return token
     }
 
@@ -75,11 +75,10 @@ public enum JWS {
     private static let dot = UInt8(ascii: ".")
 
     private static func decoded(_ part: ArraySlice<UInt8>, _ name: String) throws(TrustError) -> [UInt8] {
-        do throws(TrustError) {
-            return try Base64.decodedURL(part)
-        } catch {
-            throw TrustError(.malformedToken, "the token's \(name) is \(error.message)")
+        guard let bytes = Base64.decodeURL(part) else {
+            throw TrustError(.malformedToken, "the token's \(name) is not canonical base64 (RFC 4648)")
         }
+        return bytes
     }
 }
 

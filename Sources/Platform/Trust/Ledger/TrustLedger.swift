@@ -185,7 +185,7 @@ extension Statement {
     }
 
     private static func certificate(_ encoded: String) -> Certificate? {
-        (try? Base64.decode(encoded)).flatMap { try? Certificate(der: $0) }
+        try? Certificate(base64: encoded)
     }
 }
 
@@ -243,7 +243,7 @@ public struct TrustBundle: Sendable {
         func certificates(_ encoded: [String]) throws(StatementRefusal) -> [Certificate] {
             var found: [Certificate] = []
             for text in encoded {
-                guard let der = try? Base64.decode(text), let certificate = try? Certificate(der: der),
+                guard let certificate = try? Certificate(base64: text),
                     certificate.isAuthority
                 else { throw .malformed }
                 found.append(certificate)

@@ -28,9 +28,10 @@ enum TokenTarget {
     }
 
     private static func checkBase64(_ input: [UInt8]) throws {
-        try check(try? Base64.decodeURL(Base64.encodeURL(input)), equals: input, "decoding is the reverse of encoding")
-        let theirs = Data(base64Encoded: Data(input)).flatMap { input.equals($0.base64EncodedString()) ? Array($0) : nil }
-        try check(try? Base64.decode(input.string), equals: theirs, "Foundation decodes the same canonical base64")
+        try check(Base64.decodeURL(Base64.encodeURL(input)), equals: input, "decoding is the reverse of encoding")
+        if let bytes = Base64.decode(input.string) {
+            try check(input.equals(Base64.encode(bytes)), "bytes have one encoding")
+        }
     }
 
     private static func checkKey(_ input: [UInt8]) throws {

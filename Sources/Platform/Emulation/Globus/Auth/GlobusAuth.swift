@@ -98,7 +98,7 @@ final class GlobusAuth {
 
     static func basic(_ authorization: String?) -> (id: String, secret: String)? {
         guard let authorization, authorization.lowercased().hasPrefix("basic "),
-            let bytes = try? Base64.decode(String(authorization.dropFirst(6)))
+            let bytes = Base64.decode(String(authorization.dropFirst(6)))
         else { return nil }
         let parts = bytes.split(separator: UInt8(ascii: ":"), maxSplits: 1, omittingEmptySubsequences: false)
         guard parts.count == 2 else { return nil }

@@ -138,7 +138,7 @@ public enum TaskResult {
     /// Decodes a pickle from base64, wrapped in lines (RFC 2045, 76 columns) or on one line.
     private static func pickle(_ body: [UInt8], _ limits: ParseLimits) throws(WireError) -> WireValue {
         let text = String(decoding: body.filter { $0 != UInt8(ascii: "\n") && $0 != UInt8(ascii: "\r") }, as: UTF8.self)
-        guard let bytes = try? Base64.decode(text) else { throw .malformed("a pickled result that is not base64") }
+        guard let bytes = Base64.decode(text) else { throw .malformed("a pickled result that is not base64") }
         return try PickleReader.read(bytes, limits: limits)
     }
 }

@@ -1,5 +1,5 @@
+import Base
 import Testing
-import Trust
 
 @Suite struct Base64Tests {
     /// RFC 4648 §10, and bytes that need the last two characters of the alphabet.
@@ -10,23 +10,23 @@ import Trust
     ]
 
     @Test(arguments: vectors)
-    func standard(bytes: [UInt8], text: String) throws {
+    func standard(bytes: [UInt8], text: String) {
         #expect(Base64.encode(bytes) == text)
-        #expect(try Base64.decode(text) == bytes)
+        #expect(Base64.decode(text) == bytes)
     }
 
     @Test(arguments: vectors)
-    func url(bytes: [UInt8], text: String) throws {
+    func url(bytes: [UInt8], text: String) {
         let plain = String(text.filter { $0 != "=" }.map { $0 == "+" ? "-" : $0 == "/" ? "_" : $0 })
         #expect(Base64.encodeURL(bytes) == plain)
-        #expect(try Base64.decodeURL(plain) == bytes)
+        #expect(Base64.decodeURL(plain) == bytes)
     }
 
-    @Test func everyLength() throws {
+    @Test func everyLength() {
         for count in 0..<260 {
-            let bytes = Random.bytes(count)
-            #expect(try Base64.decode(Base64.encode(bytes)) == bytes)
-            #expect(try Base64.decodeURL(Base64.encodeURL(bytes)) == bytes)
+            let bytes = (0..<count).map { UInt8(truncatingIfNeeded: $0 * 37 + count) }
+            #expect(Base64.decode(Base64.encode(bytes)) == bytes)
+            #expect(Base64.decodeURL(Base64.encodeURL(bytes)) == bytes)
         }
     }
 
@@ -35,8 +35,8 @@ import Trust
         "Zm9v    ",
         "Zm9vZg==Zm9v", "Zh==", "Zm9=", "Zm9", "-_-_", "Zm9!", "Zm9é", "\u{0}\u{0}\u{0}\u{0}", "AAAA-AAA",
     ])
-    func refusedAsStandard(text: String) { #expect(throws: TrustError.self) { try Base64.decode(text) } }
+    func refusedAsStandard(text: String) { #expect(Base64.decode(text) == nil) }
 
     @Test(arguments: ["Zg==", "Z", "+/+/", "Zh", "Zm9", "Zm9v\n", "Zm 9", "=", "Zm9vZ", "Zm.9"])
-    func refusedAsURL(text: String) { #expect(throws: TrustError.self) { try Base64.decodeURL(text) } }
+    func refusedAsURL(text: String) { #expect(Base64.decodeURL(text) == nil) }
 }
