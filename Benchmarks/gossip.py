@@ -337,7 +337,6 @@ async def run(options: argparse.Namespace) -> list[dict]:
         await driver.listen()
         listen = {"api": f"127.0.0.1:{free_port()}", "mesh": f"127.0.0.1:{free_port()}"}
         driver.real = int(listen["mesh"].rpartition(":")[2])
-        # The played nodes call it: they speak the second version of the wire form alone, and a seed is tried in the first.
         path = write_configuration(
             folder, authority.issue("real", "r1"), "bench", "real", "r1", listen=listen, loops=options.loops)
         with serving(path) as (process, log):

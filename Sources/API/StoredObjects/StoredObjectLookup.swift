@@ -198,8 +198,7 @@ enum OwnershipProof {
     }
 
     /// The proof for other sites. A recipient could brute-force the token offline, so the proof of a possibly human-chosen token reveals nothing
-    /// about it. Such a proof is stable for a user while this node runs, which is how nodes of release ce80511 recognize the user; later releases
-    /// use the token's name and site.
+    /// about it. The recipient then recognizes the user by the token's name and site.
     private static func forOtherSite(_ token: [UInt8], for id: StoredObjectID) -> [UInt8] {
         of(TokenStrength.isRandom(token) ? token : Digest.hmac(token, key: processKey), for: id)
     }

@@ -110,7 +110,7 @@ package final class BackendsCapability: Capability {
                 }
                 health.add(NodeHealth.JobProblem(model: model.id, what: problem.what, advice: problem.advice))
             }
-            for problem in self.outdatedFunctions?.problems ?? [] { health.add(problem) }
+            if let problem = self.refusedFunctions { health.add(problem) }
         }
         registry.problems.append {
             let entries = self.activeConfiguration.withLock { $0.configuration }.models
@@ -125,10 +125,8 @@ package final class BackendsCapability: Capability {
         }
     }
 
-    package var warnings: [String] { outdatedFunctions?.warnings ?? [] }
-
-    private var outdatedFunctions: OutdatedFunctions? {
-        globus.map { OutdatedFunctions($0, activeConfiguration.withLock { $0.configuration }, jobsSource: jobsSource) }
+    private var refusedFunctions: NodeHealth.JobProblem? {
+        globus?.store.refusal(for: activeConfiguration.withLock { $0.configuration }, jobsSource: jobsSource)
     }
 
     private func addMetrics(to page: inout MetricsPage) {

@@ -12,8 +12,6 @@ package struct ReloadReport {
         var error: String?
     }
 
-    /// A node that has not taken the request by then is of a release that writes no report.
-    private static let pickupSeconds = 10
     private static let outcomeSeconds = 60
 
     private let requestFile: String
@@ -51,7 +49,7 @@ package struct ReloadReport {
             unlink(outcomeFile)
         }
         try signal()
-        guard isRequested, Blocking.wait(seconds: Self.pickupSeconds, until: { !StateDirectory.isFile(requestFile) }),
+        guard isRequested,
             Blocking.wait(seconds: Self.outcomeSeconds, until: { StateDirectory.isFile(outcomeFile) }),
             let bytes = try? PublicFile.read(outcomeFile), let content = JSONCoding.decode(Content.self, bytes)
         else { return nil }

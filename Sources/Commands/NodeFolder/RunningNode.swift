@@ -30,7 +30,7 @@ package struct RunningNode {
 
     /// Has the node read its file again: by its API, or else by a signal.
     ///
-    /// - Returns: nil after a signal to a node of an earlier release, whose outcome is only in its log.
+    /// - Returns: nil if the node reports nothing after a signal. The outcome is then only in its log.
     package func reload() throws(CommandFailure) -> ReloadOutcome? {
         var failure = CommandFailure(
             exitCode: 1, message: "the running node cannot be reloaded from here: run this as its user, or stop it first")

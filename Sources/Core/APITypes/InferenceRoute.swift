@@ -54,7 +54,6 @@ public enum InferenceRoute: UInt8, CaseIterable, Sendable {
         case .transcriptions, .translations: .transcription
         case .speech: .speech
         case .images, .imageEdits, .imageVariations: .imageGeneration
-        // Nodes of release ce80511 lack these routes and never advertise this capability.
         case .classify, .pooling: .pooling
         case .tasks: .tasks
         }

@@ -25,8 +25,6 @@ package struct ClientTarget: Sendable {
     var headers: [(name: String, value: String)] = []
     /// False if the settings are for a user's machine elsewhere: no file is read then, and there is no key file.
     var isOnThisMachine = true
-    /// False for a node of an earlier release.
-    package var offersCodexCatalog = true
     /// Nil unless `setup` has found one.
     package var installedCodex: InstalledCodex?
     package var openWebUI = OpenWebUI()

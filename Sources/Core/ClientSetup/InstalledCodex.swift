@@ -67,7 +67,7 @@ extension ClientTarget {
     /// Codex's settings and, if the installed Codex reads a catalog, the instructions that it would otherwise lose.
     var codexFiles: [ClientFile] {
         let existing = existingSettings(codexFile)
-        let usesCatalog = offersCodexCatalog && installedCodex?.readsCatalog != false
+        let usesCatalog = installedCodex?.readsCatalog != false
         let installed = usesCatalog ? installedCodex : nil
         var settings = [Setting("model", .text(model)), Setting("model_provider", "meshnode")]
         // This setting would also hold for the other models of the catalog, so it is only for a Codex that may not read that.

@@ -125,7 +125,6 @@ package struct DepartureNotice: Codable, Sendable {
                     limit: EnrolmentRoutes.maxResponseBytes, deadline: context.loop.now &+ Self.timeoutNanoseconds)
                 switch response.status {
                 case 200: return provesRevocation(response.body) ? nil : "its answer is no valid revocation"
-                case 400, 404: return "it runs a release before 0.4.0"
                 default:
                     return Quoting.cut(
                         ErrorBody.message(response.body) ?? "status \(response.status)", scalars: Self.maxReasonScalars)

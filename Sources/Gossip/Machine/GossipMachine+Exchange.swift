@@ -7,7 +7,7 @@ extension GossipMachine {
         _ message: Message, from peer: NodeID, now: Instant, wallSeconds: UInt64, authority: some RecordAuthority
     ) -> (reply: Message?, directives: [Directive]) {
         begin(now, wallSeconds)
-        guard peer != me else { return (reply(to: message, from: peer, .ack), finish()) }
+        guard peer != me else { return (reply(to: peer, .ack), finish()) }
         // 1. Apply the rate limit.
         guard admitRequest(peer) else {
             counters.requestsRefused += 1
@@ -17,7 +17,7 @@ extension GossipMachine {
         counters.bytesReceived += UInt64(settings.requestBytes(message))
         guard !isGreylisted(peer) else {
             recordContact(from: peer)
-            return (reply(to: message, from: peer, .ack), finish())
+            return (reply(to: peer, .ack), finish())
         }
         // 2. Collect our claims against the peer before they are cleared. It must refute them, since we may have spread them.
         let warnings = claims(about: peer)
@@ -26,7 +26,7 @@ extension GossipMachine {
         apply(message.claims, from: peer, authority)
         // 3. A peer that only this message introduced may have a tombstone here.
         let outgoing = (warnings.isEmpty ? claims(about: peer) : warnings) + claims(with: message.body) + claims(with: body)
-        return (reply(to: message, from: peer, body, claims: Array(outgoing.prefix(WireLimits.claims))), finish())
+        return (reply(to: peer, body, claims: Array(outgoing.prefix(WireLimits.claims))), finish())
     }
 
     /// Handles the reply to one of our requests. `peer` is the node authenticated by the connection.
@@ -78,8 +78,8 @@ extension GossipMachine {
             if mine == theirs { return .ack }
             // In a large mesh a newcomer gets only a short introduction.
             if usesActiveView, isQuarantined(peer), !hasLeft { return .delta(introduction(of: peer)) }
-            // Usually the difference is just a change that is still propagating. Version 1 cannot reply with an announcement.
-            if message.version > 1, let behind = nodes.changes(since: theirs.hash) {
+            // Usually the difference is just a change that is still propagating.
+            if let behind = nodes.changes(since: theirs.hash) {
                 return .announce(behind.compactMap { nodes.digest(of: $0) })
             }
             if Int(max(mine.nodes, theirs.nodes)) > settings.bucketNodes { return .buckets(nodes.hashes.buckets) }

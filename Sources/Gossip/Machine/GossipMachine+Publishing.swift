@@ -153,7 +153,7 @@ extension GossipMachine {
         }
         var body = body
         if case .identity(var identity) = body {
-            identity.gossip = settings.highestVersion > 1 ? settings.highestVersion : nil
+            identity.gossip = WireLimits.version
             body = .identity(identity)
         }
         let record = Record(

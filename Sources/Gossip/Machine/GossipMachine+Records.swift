@@ -123,7 +123,7 @@ extension GossipMachine {
         _ token: [UInt8], identity: SignedRecord?, _ authority: some RecordAuthority
     ) throws(RecordRefusal) -> SignedRecord {
         // Each kind has a fixed share, so that acceptance does not depend on arrival order.
-        let maxBytes = min(settings.maximumRecordBytes, settings.bytesPerOrigin / RecordKind.allCases.count)
+        let maxBytes = settings.storedRecordBytes
         guard token.count <= maxBytes else { throw .oversized }
         counters.recordsVerified += 1
         let signed = try authority.openShared(token, identity: identity)

@@ -1,4 +1,4 @@
-// All outgoing messages pass through here, which selects the peer's wire version and enforces the budget.
+// All outgoing messages pass through here, which enforces the budget.
 
 extension GossipMachine {
     /// Sends a request to a known node.
@@ -31,9 +31,7 @@ extension GossipMachine {
         // 2. Charge the budget.
         var attached = contact.node.map { self.claims(about: $0) } ?? []
         attached.append(contentsOf: (claims + self.claims(with: body)).filter { !attached.contains($0) })
-        let version = version(for: contact.node)
-        if version < 2 { attached.removeAll(where: \.isRumor) }
-        let message = Message(body, claims: Array(attached.prefix(WireLimits.claims)), version: version)
+        let message = Message(body, claims: Array(attached.prefix(WireLimits.claims)))
         let bytes = settings.requestBytes(message)
         guard budget.take(bytes, body.urgency, settings) else {
             counters.exchangesDeferred += 1
@@ -54,12 +52,9 @@ extension GossipMachine {
         return true
     }
 
-    /// Builds a reply in the request's wire version. Falls back to an acknowledgement if the budget is low, and to nil if it is exhausted.
-    mutating func reply(
-        to request: Message, from peer: NodeID, _ body: Message.Body, claims: [Claim] = []
-    ) -> Message? {
-        let version = min(max(request.version, settings.lowestVersion), settings.highestVersion)
-        for candidate in [Message(body, claims: claims, version: version), Message(.ack, version: version)] {
+    /// Builds a reply. Falls back to an acknowledgement if the budget is low, and to nil if it is exhausted.
+    mutating func reply(to peer: NodeID, _ body: Message.Body, claims: [Claim] = []) -> Message? {
+        for candidate in [Message(body, claims: claims), Message(.ack)] {
             let bytes = settings.replyBytes(candidate)
             // Limit each peer to its share of the budget.
             let isWithinShare =
@@ -72,14 +67,6 @@ extension GossipMachine {
             return candidate
         }
         return nil
-    }
-
-    /// The highest wire version that both sides support; our lowest for an unknown node.
-    private func version(for peer: NodeID?) -> UInt8 {
-        guard let peer, let slot = nodes.slot(of: peer.digestHash), let record = nodes.entries[slot].identityRecord else {
-            return settings.lowestVersion
-        }
-        return max(settings.lowestVersion, min(record.gossipVersion, settings.highestVersion))
     }
 
     /// Counts a request and returns whether it is within the peer's rate limit.

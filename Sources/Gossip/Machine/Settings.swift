@@ -1,4 +1,4 @@
-/// The protocol's tunables. The defaults suit a few to a few hundred sites on a wide-area network.
+/// The protocol's tunables. A node's file can set those that are `Limited`. The defaults suit a few to a few hundred sites on a wide-area network.
 public struct Settings: Equatable, Sendable {
     public init() {}
 
@@ -7,15 +7,15 @@ public struct Settings: Equatable, Sendable {
     /// Seconds between rounds (chitchat and foca: 1 s).
     @Limited(0.05...60) public var periodSeconds = 1.0
     /// Random variation of each round, as a fraction of the period, so that nodes do not synchronize.
-    @Limited(0...0.5) public var periodJitter = 0.2
+    public let periodJitter = 0.2
     /// Node count above which 64 bucket hashes are compared before a digest is sent.
-    @Limited(1...4096) public var bucketNodes = 64
+    public let bucketNodes = 64
     /// Probability per round of also probing a seed that is not a live peer, while other peers are alive (chitchat: one in N).
-    @Limited(0...1) public var seedProbability = 0.1
+    public let seedProbability = 0.1
     /// Seeds tried at once while no peer is alive.
-    @Limited(1...16) public var seedFanout = 3
+    public let seedFanout = 3
     /// Minimum probability per round of probing an unreachable or dead node. It rises to 1 with their share (chitchat).
-    @Limited(0...1) public var downProbability = 0.1
+    public let downProbability = 0.1
 
     /// Number of live peers above which a node uses an active view instead of exchanging with all. At 50 nodes that cuts the cost to a quarter,
     /// mostly by saving new connections.
@@ -40,125 +40,123 @@ public struct Settings: Equatable, Sendable {
     /// Maximum bytes of all stored signed records.
     @Limited(65_536...1_073_741_824) public var memoryBytes = 134_217_728
     /// HTTP header overhead of a request and of a response, in bytes, as measured on a real node.
-    @Limited(0...1024) public var requestOverheadBytes = 50
-    @Limited(0...1024) public var answerOverheadBytes = 38
-    /// Total bytes of an acknowledgement without claims, which from version 2 on consists of headers only.
-    @Limited(0...1024) public var acknowledgementBytes = 17
-    /// The supported wire versions. A peer is addressed in the highest one that both sides support.
-    @Limited(1...2) public var lowestVersion: UInt8 = 1
-    @Limited(1...2) public var highestVersion: UInt8 = 2
+    public let requestOverheadBytes = 50
+    public let answerOverheadBytes = 38
+    /// Total bytes of an acknowledgement without claims, which consists of headers only.
+    public let acknowledgementBytes = 17
 
     // Announcements
 
     /// Number of peers that a state change is announced to. With three, 99 % of 1000 nodes know it within 1.3 s
     /// (`topology/scenarios/state-change-1000.json5`).
-    @Limited(1...16) public var announceFanout = 3
+    public let announceFanout = 3
     /// Number of live peers above which the fanout grows by one. In a large mesh the propagation tail is longer and the extra cost relatively
     /// small.
-    @Limited(4...4096) public var widerAbove = 64
+    public let widerAbove = 64
     /// Minimum seconds between announcements. Changes in between are batched.
-    @Limited(0...10) public var announceIntervalSeconds = 0.1
+    public let announceIntervalSeconds = 0.1
     /// Seconds after which an announced version that has not come is fetched from a second peer.
-    @Limited(0...60) public var fetchPatienceSeconds = 0.4
+    public let fetchPatienceSeconds = 0.4
     /// Number of peers that receive the final record of a leaving node.
-    @Limited(1...64) public var leaveFanout = 8
+    public let leaveFanout = 8
 
     // Load
 
     /// Minimum seconds between published load records, unless the load changed by `loadChange`.
     @Limited(0.1...3600) public var loadIntervalSeconds = 10.0
     /// The change in running plus waiting requests, as a fraction of the slots, that triggers early publication.
-    @Limited(0...10) public var loadChange = 0.25
+    public let loadChange = 0.25
     /// Minimum seconds between gossiped load records, however much the load changes.
-    @Limited(0...3600) public var loadMinimumSeconds = 1.0
-    /// Has no effect. The field stays, so that configurations that set it remain valid.
-    @Limited(0...3600) public var loadAnswerSeconds = 0.1
+    public let loadMinimumSeconds = 1.0
 
     // Failure detection (SWIM 2002; Lifeguard, arXiv 1707.00788)
 
     /// Timeout of a small exchange in seconds, scaled by the local health. memberlist: 0.5 s in a LAN, 3 s in a WAN.
     @Limited(0.05...60) public var probeTimeoutSeconds = 1.5
     /// The fraction of the probe timeout after which a round's first message triggers indirect probes. This is not a verdict.
-    @Limited(0.1...1) public var hasteShare = 0.5
+    public let hasteShare = 0.5
     /// Timeout of a record transfer in seconds. Its failure is not evidence that the node is down.
-    @Limited(0.5...600) public var transferTimeoutSeconds = 15.0
+    public let transferTimeoutSeconds = 15.0
     /// Number of peers asked for an indirect probe.
-    @Limited(0...16) public var indirectProbes = 3
+    public let indirectProbes = 3
     /// Suspicion lasts at least this x max(1, log10 nodes) x period. memberlist: 4; lower here, since `unreachable` is mild:
     /// it is undone by one exchange.
-    @Limited(0.5...100) public var suspicionMultiplier = 0.75
+    public let suspicionMultiplier = 0.75
     /// Without confirmations suspicion lasts this many times longer (memberlist: 6).
-    @Limited(1...100) public var suspicionMaximumMultiplier = 6.0
+    public let suspicionMaximumMultiplier = 6.0
     /// Number of independent confirmations that shorten a suspicion to its minimum (Lifeguard: K = 3).
-    @Limited(1...8) public var suspicionConfirmations = 3
+    public let suspicionConfirmations = 3
     /// The worst local health score (Lifeguard: 8), at which timeouts are five times and rounds three times as long.
-    @Limited(0...32) public var maximumHealthPenalty = 8
+    public let maximumHealthPenalty = 8
     /// Seconds for which rounds also carry a new suspicion or verdict, and for which an unconfirmed suspicion lasts.
-    @Limited(0...3600) public var troubleSeconds = 30.0
+    public let troubleSeconds = 30.0
     /// Maximum suspicions and verdicts attached to a round, newest first.
-    @Limited(0...32) public var troubleClaims = 16
+    public let troubleClaims = 16
     /// Minimum seconds between refutations of suspicions against us.
-    @Limited(0...60) public var refutationSeconds = 2.0
+    public let refutationSeconds = 2.0
     /// Bits of evidence required to mark a node unreachable. Each failed probe counts log2(1/loss), where loss is the failure rate of probes to
     /// live peers. A confirmation counts as one probe.
-    @Limited(1...100) public var evidenceBits = 17.0
+    public let evidenceBits = 17.0
     /// Bits of evidence required when a failure is worth less than two bits. Only our own probes count then, and there are many more chances for
     /// error.
-    @Limited(1...100) public var lossyEvidenceBits = 30.0
+    public let lossyEvidenceBits = 30.0
     /// Interval between probes of suspected nodes, as a fraction of the period. Halved on a lossy network.
-    @Limited(0.1...4) public var suspectTryPeriods = 0.5
+    public let suspectTryPeriods = 0.5
     /// Bits of our own evidence required when another node has already reached a verdict.
-    @Limited(1...100) public var ownEvidenceBits = 4.0
+    public let ownEvidenceBits = 4.0
     /// Maximum multiplier of all waits for a node that was falsely suspected. Each false suspicion adds one, and each false verdict four.
-    @Limited(1...32) public var mostPatience = 8.0
+    public let mostPatience = 8.0
     /// Seconds after which one false suspicion is forgotten.
-    @Limited(1...86_400) public var patienceSeconds = 60.0
+    public let patienceSeconds = 60.0
     /// Failure rate of small exchanges above which the network counts as lossy.
-    @Limited(0...1) public var lossyShare = 0.2
+    public let lossyShare = 0.2
     /// Rate at which the whole mesh probes a node after hearing a verdict on it. Every node checks for itself, but not all at once.
-    @Limited(1...10_000) public var triesPerSecond = 100.0
+    public let triesPerSecond = 100.0
     /// Number of false first-hand accusations after which a peer's claims are ignored until the count decays.
-    @Limited(1...1000) public var falseClaims = 6.0
+    public let falseClaims = 6.0
     /// Maximum suspected nodes probed at once.
-    @Limited(1...64) public var suspectTries = 12
+    public let suspectTries = 12
     /// Penalty score at which a peer is greylisted and its messages are ignored. A forged record scores 5.
-    @Limited(1...1000) public var greylistScore = 20.0
+    public let greylistScore = 20.0
     /// Seconds for one penalty point to decay.
-    @Limited(1...3600) public var forgivenessSeconds = 30.0
+    public let forgivenessSeconds = 30.0
     /// Seconds of being unreachable after which a node is dead: it then needs a new generation to return.
     @Limited(1...604_800) public var deadAfterSeconds = 1800.0
     /// Seconds that dead and left nodes stay in the view.
     @Limited(1...604_800) public var forgetAfterSeconds = 3600.0
     /// Seconds that a dead node stays in the view if its catalog offers its endpoints for direct submission.
-    @Limited(1...604_800) public var offerKeptSeconds = 86_400.0
+    var offerKeptSeconds = 86_400.0
     /// Minimum number of peers for this node to suspect a local fault when more than half look dead.
-    @Limited(2...4096) public var doubtPeers = 5
+    public let doubtPeers = 5
     /// Maximum seconds for which a suspected local fault suspends verdicts.
-    @Limited(0...3600) public var doubtSeconds = 60.0
+    public let doubtSeconds = 60.0
     /// A tick that is later than this many seconds means that the process was paused.
-    @Limited(0.5...3600) public var pauseSeconds = 5.0
+    public let pauseSeconds = 5.0
 
     // Limits
 
     /// Seconds by which a record's time of issue may be ahead of this node's clock; a later one is rejected.
-    @Limited(0...86_400) public var futureLeewaySeconds = 300
+    public let futureLeewaySeconds = 300
     /// Maximum bytes of one signed record.
-    @Limited(1024...65_536) public var maximumRecordBytes = 65_536
+    public let maximumRecordBytes = 65_536
     /// Maximum bytes of records in one message. A single larger record is sent alone.
     @Limited(1024...524_288) public var deltaBytes = 65_536
     /// Maximum records in one message, and therefore in one exchange.
     @Limited(1...256) public var deltaRecords = 256
     /// Maximum back-to-back rounds, with any peer, for catching up.
-    @Limited(0...64) public var catchUpRounds = 16
+    public let catchUpRounds = 16
     /// Maximum nodes in the view.
     @Limited(2...4096) public var maximumNodes = 4096
     /// Maximum tombstones. Each lasts until the node's certificate expires, after which its records are rejected anyway.
     @Limited(16...65_536) public var maximumTombstones = 4096
     /// Maximum outgoing exchanges in flight.
-    @Limited(4...4096) public var maximumPendingExchanges = 256
+    package var maximumPendingExchanges = 256
 }
 
 extension Settings {
+    /// Maximum bytes of one record of another node.
+    public var storedRecordBytes: Int { min(maximumRecordBytes, bytesPerOrigin / RecordKind.allCases.count) }
+
     /// Bytes of TLS payload that a request takes.
     public func requestBytes(_ message: Message) -> Int { message.encodedByteCount + requestOverheadBytes }
 

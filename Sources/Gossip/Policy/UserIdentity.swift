@@ -131,8 +131,7 @@ extension UserIdentity {
     }
 }
 
-/// The encoded name is always the provider's, so that release 7408211 and earlier, which ignore `provesName`, treat the user as they always have.
-/// A local user's ID is a field of its own, so that releases without it see the holder of a static token.
+/// The encoded name is always the provider's. `provesName` says whether it counts.
 extension UserIdentity: Codable {
     private struct Encoded: Codable {
         var subject: String

@@ -37,14 +37,6 @@ public struct QuotaReply: Hashable, Codable, Sendable {
     /// preceding ones.
     public var used: QuotaWindows
 
-    /// The reply assumed for a node that does not support shared limits: it lends nothing and uses nothing.
-    public static func unsupportedReply(of request: QuotaLoanRequest) -> QuotaReply {
-        QuotaReply(
-            number: request.number,
-            leases: request.wants.map { Lease(key: $0.key, window: $0.window, amount: 0) },
-            members: QuotaWindows(), used: QuotaWindows())
-    }
-
     /// Whether this reply matches the request and lends no more than was asked for.
     func matches(_ request: QuotaLoanRequest) -> Bool {
         number == request.number && leases.count == request.wants.count

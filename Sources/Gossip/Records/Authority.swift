@@ -62,8 +62,6 @@ public enum RecordRefusal: String, Error, Hashable, CaseIterable, Sendable {
 public final class SignedRecord: Sendable, Equatable {
     public let record: Record
     public let token: [UInt8]
-    /// For an identity, the highest wire version that its origin supports.
-    let gossipVersion: UInt8
     /// For an identity, its origin's mesh address. Cached here because every message needs it and an identity is large to copy.
     let mesh: String?
     package let certificate: String?
@@ -72,7 +70,6 @@ public final class SignedRecord: Sendable, Equatable {
         self.record = record
         self.token = token
         let identity = record.identity
-        gossipVersion = identity?.gossip ?? 1
         mesh = identity?.mesh
         certificate = identity?.certificate
     }

@@ -87,14 +87,13 @@ public struct Identity: Codable, Sendable, Equatable {
     /// The serial of the node's current trust bundle; nil for the one that it was set up with. It is signed and gossiped, so an operator can tell
     /// when a rollover phase has reached every node.
     public var bundle: UInt64?
-    /// The highest gossip wire version that the node supports; nil means 1. Set by the machine when it signs.
+    /// The gossip wire version, set by the machine when it signs. Without it, a node of release 0.5 would send version 1.
     public var gossip: UInt8?
-    /// The version of its mesh port; nil means 1. From 2 on, it acknowledges requests, reads a body that it refuses, and takes differences.
-    /// Such a node also publishes its users' demand.
+    /// The version of its mesh port. A node of release 0.5 sends differences of bodies only to a node that publishes 2.
     public var port: UInt8?
     /// What this release publishes as `port`.
     public static let currentPort: UInt8 = 2
-    /// Its next or current maintenance. `draining` is set during it, which is all that older nodes see.
+    /// Its next or current maintenance. `draining` is set during it.
     public var maintenance: Maintenance?
 
     public static let maxIssuers = 3
@@ -350,7 +349,6 @@ extension Variant {
         guard lacks.count <= 64, lacks.allSatisfy({ $0.utf8.count <= 64 }) else {
             throw DecodingError.dataCorruptedError(forKey: .lacks, in: container, debugDescription: "too many names")
         }
-        // Older nodes report a context length of 0 for a llama.cpp router. It is treated as unknown.
         let contextTokens = try container.decode(Fact<Int>.self, forKey: .contextTokens)
         // A path that this version does not know becomes nil, which no data class allows.
         let path = try container.decodeIfPresent(String.self, forKey: .path).flatMap { DataPath(rawValue: $0) }

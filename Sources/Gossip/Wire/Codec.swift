@@ -10,17 +10,6 @@ struct WireWriter {
         for index in (0..<width).reversed() { bytes.append(UInt8(truncatingIfNeeded: value >> UInt64(index * 8))) }
     }
 
-    mutating func count(_ value: Int, limit: Int) {
-        precondition(value <= limit, "more elements than the wire form allows")
-        integer(UInt64(value), width: 2)
-    }
-
-    mutating func token(_ token: [UInt8]) {
-        precondition(token.count <= WireLimits.tokenBytes, "token larger than the wire form allows")
-        integer(UInt64(token.count), width: 4)
-        bytes.append(contentsOf: token)
-    }
-
     /// Writes LEB128: seven bits per byte, low bits first, with the high bit set if more follow.
     mutating func variable(_ value: UInt64) {
         var left = value
@@ -143,28 +132,28 @@ extension UInt64 {
     var variableByteCount: Int { self == 0 ? 1 : (bitWidth - leadingZeroBitCount + 6) / 7 }
 }
 
-// The wire format. The first byte is its version; nodes of this and the previous version must be able to read it.
+// The wire format. The first byte is its version.
 
 extension Message {
-    /// Encodes the message in `version`. Traps if the machine exceeded the wire limits, since the receiver would reject it.
+    /// Traps if the machine exceeded the wire limits, since the receiver would reject it.
     public func encode() -> [UInt8] {
         var writer = WireWriter(capacity: encodedByteCount)
-        writer.integer(UInt64(version), width: 1)
-        if version == 1 { writer.version1(self) } else { writer.version2(self) }
+        writer.integer(UInt64(WireLimits.version), width: 1)
+        writer.version2(self)
         precondition(writer.bytes.count <= WireLimits.messageBytes, "message larger than the wire form allows")
         return writer.bytes
     }
-
-    /// The length of `encode()`, computed without encoding.
-    public var encodedByteCount: Int { version == 1 ? byteCount1 : byteCount2 }
 
     /// Decodes a message from untrusted input.
     public static func decode(_ bytes: [UInt8]) throws(CodecError) -> Message {
         guard bytes.count <= WireLimits.messageBytes else { throw .tooLarge }
         var reader = WireReader(bytes)
-        let version = UInt8(try reader.integer(width: 1))
-        guard WireLimits.versions.contains(version) else { throw .unknownVersion(version) }
-        let message = version == 1 ? try reader.version1() : try reader.version2()
+        let message: Message
+        switch UInt8(try reader.integer(width: 1)) {
+        case 1: message = try reader.version1()
+        case WireLimits.version: message = try reader.version2()
+        case let unknown: throw .unknownVersion(unknown)
+        }
         guard reader.remaining == 0 else { throw .trailingBytes }
         return message
     }

@@ -1,78 +1,4 @@
-// Version 1: fixed widths, big-endian.
-
-extension Message {
-    var byteCount1: Int {
-        let claimBytes = claims.reduce(0) { $0 + $1.node.wireByteCount + 9 }
-        let bodyBytes =
-            switch body {
-            case .summary: 12
-            case .buckets: 512
-            case .digest(_, let entries): 10 + entries.count * DigestEntry.byteCount
-            case .delta(let delta):
-                6 + delta.items.reduce(0) { $0 + 22 + $1.token.count } + delta.wants.count * DigestEntry.byteCount
-            case .announce(let entries): 2 + entries.count * DigestEntry.byteCount
-            case .ping, .ack: 0
-            case .probe(let node): node.wireByteCount
-            case .probeResult(let node, _): node.wireByteCount + 1
-            }
-        return 4 + claimBytes + bodyBytes
-    }
-}
-
-extension WireWriter {
-    mutating func version1(_ message: Message) {
-        count(message.claims.count, limit: WireLimits.claims)
-        for claim in message.claims {
-            node(claim.node)
-            integer(claim.version.generation, width: 5)
-            integer(claim.version.sequence, width: 3)
-            integer(claim.state.code, width: 1)
-        }
-        body(message.body)
-    }
-
-    private mutating func body(_ body: Message.Body) {
-        integer(UInt64(body.code), width: 1)
-        switch body {
-        case .summary(let summary):
-            integer(summary.hash, width: 8)
-            integer(UInt64(summary.nodes), width: 4)
-        case .buckets(let hashes): buckets(hashes)
-        case .digest(let mask, let entries):
-            integer(mask, width: 8)
-            self.entries(entries)
-        case .delta(let delta):
-            integer(delta.isAnnounced ? 1 : 0, width: 1)
-            integer(delta.hasMore ? 1 : 0, width: 1)
-            count(delta.items.count, limit: WireLimits.items)
-            for item in delta.items {
-                integer(item.origin, width: 8)
-                integer(UInt64(item.kind.rawValue), width: 1)
-                integer(item.version.generation, width: 5)
-                integer(item.version.sequence, width: 4)
-                token(item.token)
-            }
-            entries(delta.wants)
-        case .announce(let entries): self.entries(entries)
-        case .ping, .ack: break
-        case .probe(let id): node(id)
-        case .probeResult(let id, let reachable):
-            node(id)
-            integer(reachable ? 1 : 0, width: 1)
-        }
-    }
-
-    private mutating func entries(_ entries: [DigestEntry]) {
-        count(entries.count, limit: WireLimits.entries)
-        for entry in entries {
-            integer(entry.origin, width: 8)
-            integer(entry.generation, width: 5)
-            integer(entry.identity, width: 3)
-            integer(entry.catalog, width: 4)
-            integer(entry.load, width: 4)
-        }
-    }
-}
+// Version 1: fixed widths, big-endian. It is only read: a node of release 0.5 uses it until it knows the receiver's identity.
 
 extension WireReader {
     mutating func version1() throws(CodecError) -> Message {
@@ -83,7 +9,7 @@ extension WireReader {
             guard let state = NodeState(code: try integer(width: 1)) else { throw .badValue }
             claims.append(Claim(node: node, version: version, state: state))
         }
-        return Message(try body(), claims: claims, version: 1)
+        return Message(try body(), claims: claims)
     }
 
     private mutating func body() throws(CodecError) -> Message.Body {

@@ -1,8 +1,8 @@
-// Version 2: counts, generations and sequences are variable-length (LEB128). The common small messages (summary, announcement, acknowledgement)
-// are a third to a half smaller than in version 1; nothing else differs.
+// Version 2: counts, generations and sequences are variable-length (LEB128).
 
 extension Message {
-    var byteCount2: Int {
+    /// The length of `encode()`, computed without encoding.
+    public var encodedByteCount: Int {
         let claimBytes = claims.reduce(0) {
             $0 + $1.node.wireByteCount + 1 + $1.version.generation.variableByteCount + $1.version.sequence.variableByteCount
         }
@@ -94,7 +94,7 @@ extension WireReader {
             guard let state = NodeState(code: code & 0x7f) else { throw .badValue }
             claims.append(Claim(node: node, version: version, state: state, isRumor: code & 0x80 != 0))
         }
-        return Message(try body2(), claims: claims, version: 2)
+        return Message(try body2(), claims: claims)
     }
 
     private mutating func body2() throws(CodecError) -> Message.Body {

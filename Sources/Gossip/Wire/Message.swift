@@ -3,21 +3,18 @@ public struct Message: Hashable, Sendable {
     public var body: Body
     /// The sender's claims against other nodes, including the receiver, so that an accused node learns of it first.
     public var claims: [Claim]
-    /// The wire version in which the message was received or will be sent.
-    public var version: UInt8
 
-    public init(_ body: Body, claims: [Claim] = [], version: UInt8 = WireLimits.versions.upperBound) {
+    public init(_ body: Body, claims: [Claim] = []) {
         self.body = body
         self.claims = claims
-        self.version = version
     }
 
-    /// Whether this is an acknowledgement without claims, which needs no body from version 2 on.
-    public var isBareAcknowledgement: Bool { version > 1 && claims.isEmpty && body == .ack }
+    /// Whether this is an acknowledgement without claims, which needs no body.
+    public var isBareAcknowledgement: Bool { claims.isEmpty && body == .ack }
 
     public enum Body: Hashable, Sendable {
         /// Opens a round. Answered by `ack` if both hold the same, else by `digest` or `buckets`; by `announce` where the last changes
-        /// explain the difference (from version 2 on), and by `delta` to a newcomer.
+        /// explain the difference, and by `delta` to a newcomer.
         case summary(Summary)
         /// 64 hashes, one per bucket of origins. Answered by a `digest` of the buckets that differ.
         case buckets([UInt64])
@@ -79,7 +76,7 @@ public struct Claim: Hashable, Sendable {
     public var node: NodeID
     public var version: Version
     public var state: NodeState
-    /// Whether the claim was forwarded unverified. Wire version 1 cannot express this, so it carries only first-hand claims.
+    /// Whether the claim was forwarded unverified.
     public var isRumor: Bool
 
     public init(node: NodeID, version: Version, state: NodeState, isRumor: Bool = false) {
@@ -92,8 +89,8 @@ public struct Claim: Hashable, Sendable {
 
 /// Hard limits of the wire format, enforced by sender and receiver.
 public enum WireLimits {
-    /// The supported wire versions: the current and the previous one.
-    public static let versions: ClosedRange<UInt8> = 1...2
+    /// The wire version that is sent.
+    public static let version: UInt8 = 2
     public static let messageBytes = 1 << 20
     public static let tokenBytes = 65_536
     public static let items = 256

@@ -3,7 +3,7 @@ import Base
 /// Rejects the top-level fields that need a service of Anthropic or OpenAI. An answer without them would be an answer to another request.
 ///
 /// They do not depend on the server, so the entry node checks them before it queues a request or starts a model. The serving node checks again,
-/// because an entry node of an earlier release may not have.
+/// because it does not trust the entry node.
 package enum UnsupportedFields {
     package static func check(_ request: JSONSlice, _ kind: TranslatableRequest) throws(TranslationError) {
         switch kind {

@@ -51,8 +51,7 @@ extension Forwarder {
             }
             return false
         }
-        // 400 is what a node says that has just been downgraded.
-        guard difference != nil, status == 409 || status == 400 else { return false }
+        guard difference != nil, status == 409 else { return false }
         state.bodies.forgetOutlines(of: transfer.owner)
         state.bodies.misses.increment()
         transfer.difference = nil

@@ -49,7 +49,7 @@ final class Forwarder: Sendable {
         }
         if upstream.link.isFar {
             upstream.link.recordUse(now: request.loop.now)
-            if candidate.hasCurrentPort {
+            if candidate.isOwn {
                 request.attempt.sendsAtOnce = !queues && request.needs.data.isCacheable && hadRoom
                 request.attempt.transfer = await cachedTransfer(of: request, to: candidate)
             }

@@ -21,7 +21,7 @@ struct UpstreamCall: ~Copyable {
         var queues: Bool { if case .peer(_, let queues) = self { queues } else { false } }
 
         var acknowledgment: Acknowledgment {
-            if case .peer(let peer, _) = self, peer.hasCurrentPort { .response } else { .transport }
+            if case .peer(let peer, _) = self, peer.isOwn { .response } else { .transport }
         }
 
         /// The receiver's name for the model.

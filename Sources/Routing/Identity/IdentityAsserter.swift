@@ -139,9 +139,8 @@ struct IdentityClaims: Codable, Sendable {
     var iat: UInt64
     var exp: UInt64
     var user: UserIdentity
-    /// The request's project. Nil if it has none or the entry node is an older version.
+    /// The request's project. Nil if it has none.
     var project: String?
-    /// Older versions ignore it, and count the request for `user`.
     var endUser: EndUser?
 
     func encode() throws -> [UInt8] {

@@ -16,8 +16,6 @@ public final class DialBack: Sendable {
         case reached
         /// The requester was not reached.
         case refused
-        /// Also not reached. Only nodes of release ce80511 send this, if nothing answers.
-        case timedOut
     }
 
     public struct Limits: Sendable {

@@ -149,7 +149,7 @@ extension MeshPort {
             deadline: exchange.worker.loop.now &+ QuotaRules.peerTimeoutNanoseconds)
     }
 
-    /// Rejects before queueing, as if no slot were free. Older versions treat it as that, and newer ones report the reason to their client.
+    /// Rejects before queueing, as if no slot were free. The entry node reports the reason to its client.
     @inline(never)
     func refuse(_ exchange: HTTPExchange, _ model: LocalModel, _ refusal: QuotaRefusal) async {
         state.counters.refusals.increment()

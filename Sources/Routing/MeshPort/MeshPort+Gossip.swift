@@ -39,12 +39,7 @@ extension MeshPort {
                 return await sendError(exchange, 404, "no_such_model", "this node does not have that model")
             }
             var text = LoadReport(of: model).text.description
-            // Older nodes do not ask, and would reject a second line.
-            if exchange.request.head.first(named: "meshnode-work", in: exchange.headBytes) != nil,
-                let work = model.workReport(now: exchange.worker.loop.now)
-            {
-                text += "\n\(work.text)"
-            }
+            if let work = model.workReport(now: exchange.worker.loop.now) { text += "\n\(work.text)" }
             await exchange.respond(status: 200, contentType: "text/plain", body: text)
         } catch { await sendError(exchange, error.status, "bad_body", error.reason) }
     }

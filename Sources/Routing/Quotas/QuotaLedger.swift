@@ -135,8 +135,6 @@ extension QuotaLedger {
             guard let body = try? JSONEncoder().encode(request), let response = await post(node, Array(body)) else {
                 return nil
             }
-            // A node of an earlier version has no such route, and no shared limits.
-            if response.status == 404 { return .unsupportedReply(of: request) }
             guard response.status == 200 else { return nil }
             return try? JSONDecoder().decode(QuotaReply.self, from: Data(response.body))
         }
@@ -157,8 +155,6 @@ extension QuotaLedger {
             guard let body = try? JSONEncoder().encode(question), let response = await post(node, Array(body)) else {
                 return nil
             }
-            // A node of an earlier version has no such route, and no monthly limits.
-            if response.status == 404 { return .empty(on: question.day) }
             return response.status == 200
                 ? try? JSONDecoder().decode(MonthlyUsage.Tally.self, from: Data(response.body)) : nil
         }

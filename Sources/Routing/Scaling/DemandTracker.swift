@@ -54,11 +54,11 @@ public final class DemandTracker: Sendable {
             && state.choice.mismatch(of: candidate, with: needs) == nil
     }
 
-    /// Counts a request from a node that publishes no demand. Nobody knows where else it may run.
+    /// Counts a request from a node whose demand is not in the view, such as one of a linked federation. Nobody knows where else it may run.
     @inline(never)
     func begin(_ request: InferenceRequest, at model: LocalModel, from peer: NodeID) -> DemandBoard.Ticket? {
         guard request.needsSlot, request.priority == .interactive, model.served.variant.start?.sites.isEmpty == false,
-            state.view.mesh[peer]?.identity?.port ?? 1 < Identity.currentPort
+            state.view.mesh[peer]?.identity == nil
         else { return nil }
         let isOwn = peer.siteName == state.me.siteName
         let isFunded = isOwn || model.pool?.refusal(of: request.inFlight.user?.identity, from: peer.siteName) == nil

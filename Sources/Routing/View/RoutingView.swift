@@ -139,7 +139,7 @@ public struct RoutingViewBuilder {
                     Candidate(
                         node: node.id, isLocal: false, nodeState: node.state, isDraining: identity.draining,
                         variant: variant,
-                        load: load, vouching: vouching, api: identity.api, portVersion: identity.port), .peer(upstream))
+                        load: load, vouching: vouching, api: identity.api), .peer(upstream))
                 if let direct = direct(node, variant, vouching) { table.directs[variant.id, default: []].append(direct) }
             }
         }

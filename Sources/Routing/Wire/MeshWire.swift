@@ -2,9 +2,9 @@ import Glibc
 
 /// The names that both ends of a connection to a mesh port use.
 public enum MeshWire {
-    /// The gossip path for nodes that support only version 1.
+    /// The gossip path on which a node of release 0.5 greets a seed.
     public static let gossipPath: StaticString = "/meshnode/v1/gossip"
-    /// The gossip path for all other nodes. It uses minimal headers, and `204` for a bare `ack`.
+    /// The usual gossip path. It uses minimal headers, and `204` for a bare `ack`.
     public static let shortGossipPath: StaticString = "/g"
     /// A placeholder `Host` for gossip. Certificates identify the nodes.
     public static let gossipHost: StaticString = "m"

@@ -148,13 +148,6 @@ def test_a_study_depends_on_its_seeds_alone(study: pathlib.Path):
         assert mean["wait.mean"] == pytest.approx((one["wait.mean"] + other["wait.mean"]) / 2, abs=1e-5)
 
 
-def test_a_study_may_name_the_oracle_of_slots(study: pathlib.Path):
-    study.write_text(STUDY.replace('against: "oracle", atMost: 0.5', 'against: "slotOracle", atLeast: 1'))
-    result = run("simulate", study, "--json", seconds=RUN_SECONDS)
-    assert result.returncode == 0, result.stdout + result.stderr
-    assert "slotOracle" in {row["placement"] for row in json.loads(result.stdout)["rows"]}
-
-
 def test_several_files(study: pathlib.Path, failing: pathlib.Path):
     result = run("simulate", study, failing, study, "--seed", 3, "--json", seconds=RUN_SECONDS)
     assert result.returncode == 1

@@ -85,17 +85,32 @@ def test_register(tmp_path: pathlib.Path, globus: Emulation, stub: Stub):
     assert plain.returncode == 0 and all(function["id"] in plain.stdout for function in anew.values())
 
 
-def test_an_earlier_releases_function_stays_in_use_until_it_is_renewed(tmp_path: pathlib.Path, globus: Emulation, stub: Stub):
-    """An endpoint may allow no other."""
-    path = configure(tmp_path, globus, stub.port)
-    earlier = register(path)["meshnode_inference"]["id"]
+def test_functions_from_before_0_5_are_refused_until_they_are_renewed(tmp_path: pathlib.Path, globus: Emulation, stub: Stub):
+    """The node does not replace them by itself, because an endpoint may not allow the new ones yet."""
+    path = configure(tmp_path, globus, stub.port, status={"endpoint": ENDPOINT})
+    ids = {name: function["id"] for name, function in register(path).items()}
     kept = tmp_path / "other-o1-state/globus-functions.json"
-    kept.write_text(json.dumps({"02729af103a64f68b4f8e25c2e09ea34b4f383c70f5e1b32c028301f1e671d57": earlier}))
+    former = {"02729af103a64f68b4f8e25c2e09ea34b4f383c70f5e1b32c028301f1e671d57": ids["meshnode_inference"],
+              "36d4598c4f384f9bdbbd6a55a73ef59fa94ab590edb03e43aff2e19d694a88af": ids["meshnode_status"]}
+    kept.write_text(json.dumps(former))
+
+    def findings() -> list[str]:
+        node = f"http://{json.loads(path.read_text())['listen']['api']}"
+        status = json.loads(run("status", "--json", "--node", node, token=TOKENS["operator"]).stdout)
+        return [json.dumps(finding) for finding in status["findings"] if finding["name"] != "certificate"]
+
     with serving(path) as (_, log):
+        wait_for("the refusal", lambda: "run meshnode globus register" in log.read_text(), START_SECONDS)
+        [finding] = wait_for("a finding", findings, START_SECONDS)
+        assert call_api(path, "/v1/chat/completions", CHAT).status_code == 503
+        assert "meshnode_inference, meshnode_status" in finding and "run meshnode globus register" in finding
+        assert "before 0.5" in failed_step(path)["says"]
+        assert json.loads(kept.read_text()) == former
+
+        assert all(function["new"] for function in register(path).values())
         wait_for("an answer", lambda: call_api(path, "/v1/chat/completions", CHAT).is_success, START_SECONDS)
-        assert list(json.loads(kept.read_text()).values()) == [earlier]
-        assert "run meshnode globus register" in log.read_text()
-    assert register(path)["meshnode_inference"]["new"]
+        assert not any("globus register" in finding for finding in findings())
+    assert former.items() <= json.loads(kept.read_text()).items()
 
 
 def test_check(tmp_path: pathlib.Path, globus: Emulation, stub: Stub):

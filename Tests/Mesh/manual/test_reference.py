@@ -202,10 +202,9 @@ def test_defaults_and_ranges_come_from_the_program(fields: dict[str, dict]):
     assert "| 3 MiB | 1000 to 7 GiB |" in generate("configuration-docs", list(fields.values())).stdout
 
 
-@pytest.mark.parametrize(("value", "status", "message"), [(20, 0, ""), (0, 2, "gossip.evidenceBits: found 0")])
-def test_an_unlisted_gossip_field_is_still_read(tmp_path: pathlib.Path, value: int, status: int, message: str):
-    assert "gossip.evidenceBits" not in run("check", "--fields").stdout
+@pytest.mark.parametrize("name", ["evidenceBits", "lowestVersion", "highestVersion"])
+def test_an_unlisted_gossip_field_is_refused(tmp_path: pathlib.Path, name: str):
     path = write_configuration(tmp_path, Authority("tests", tmp_path / "ca").issue("other", "o1"), "tests")
-    path.write_text(f"{path.read_text().removesuffix('}')}, gossip: {{ evidenceBits: {value} }}}}")
+    path.write_text(f"{path.read_text().removesuffix('}')}, gossip: {{ {name}: 2 }}}}")
     checked = run("check", path)
-    assert checked.returncode == status and message in checked.stderr, checked.stderr
+    assert checked.returncode == 2 and f"gossip.{name}: unknown key" in checked.stderr, checked.stderr

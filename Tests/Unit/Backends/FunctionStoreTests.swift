@@ -11,10 +11,10 @@ private typealias Function = FunctionStore.Function
 private let functions: [Function] = [.inference, .status, .batch, .jobs(source: "def meshnode_jobs(order): ...")]
 
 /// A function as a later release may have it.
-private func changed(_ function: Function, adding features: [FunctionFeature] = []) -> Function {
-    Function(
-        name: function.name, source: function.source + "\n# changed", summary: "",
-        revisions: function.revisions + (features.isEmpty ? [] : [FunctionRevision(adds: features)]))
+private func changed(_ function: Function, raisingRevision: Bool = false) -> Function {
+    let revision = FunctionRevision(
+        number: function.revision.number + (raisingRevision ? 1 : 0), formerDigests: function.revision.formerDigests)
+    return Function(name: function.name, source: function.source + "\n# changed", summary: "", revision: revision)
 }
 
 /// An endpoint may allow only the function that was registered before an upgrade.
@@ -27,15 +27,24 @@ private func changed(_ function: Function, adding features: [FunctionFeature] = 
         store = FunctionStore(stateDirectory: directory.path)
     }
 
-    @Test(arguments: functions.indices, [[], [FunctionFeature.avoidedHosts]])
-    func aRegistrationOutlastsAChangeOfTheSource(_ index: Int, _ features: [FunctionFeature]) throws {
-        let next = changed(functions[index], adding: features)
-        #expect(store.identifier(of: next) == nil && !store.isOutdated(next))
+    @Test(arguments: functions.indices)
+    func aRegistrationOutlastsAChangeOfTheSource(_ index: Int) throws {
+        let next = changed(functions[index])
+        #expect(store.identifier(of: next) == nil && !store.isRefused(next))
         try store.save("old", for: functions[index])
-        #expect(store.identifier(of: next) == "old" && store.missingFeatures(of: next) == features)
+        #expect(store.identifier(of: next) == "old" && !store.isCurrent(next) && !store.isRefused(next))
         try store.save("new", for: next)
-        #expect(store.identifier(of: next) == "new" && !store.isOutdated(next))
+        #expect(store.identifier(of: next) == "new" && store.isCurrent(next))
         #expect(store.identifier(of: changed(next)) == "new")
+    }
+
+    @Test(arguments: functions.indices, [false, true])
+    func anEarlierRevisionIsRefusedUntilItIsRegisteredAgain(_ index: Int, isPublic: Bool) throws {
+        let next = changed(functions[index], raisingRevision: true)
+        try store.save("old", for: isPublic ? functions[index].opened : functions[index])
+        #expect(store.identifier(of: next) == nil && store.isRefused(next) && store.isRefused(next.opened))
+        try store.save("new", for: next)
+        #expect(store.identifier(of: next) == "new" && !store.isRefused(next) && !store.isRefused(next.opened))
     }
 
     @Test func onlyAPublicRegistrationServesOtherSites() throws {
@@ -48,11 +57,13 @@ private func changed(_ function: Function, adding features: [FunctionFeature] = 
         #expect([changed(next), changed(next).opened].map(store.identifier) == ["new", "public"])
     }
 
-    @Test func theNewestOfSeveralReleasesIsUsed() throws {
-        let entries = FunctionRevision.jobs.enumerated().compactMap { index, revision in
-            revision.releasedDigests.map { #""\#($0.private)": "\#(index)""# }
-        }
-        try SecretFile.write(store.path, Array("{\(entries.joined(separator: ","))}".utf8))
-        #expect(store.identifier(of: .jobs(source: "")) == "1")
+    /// Release 0.4.0 stored its function under the key of today's revision too.
+    @Test(arguments: FunctionRevision.inference.formerDigests, ["", #", "meshnode_inference revision 2": "old""#])
+    func aFunctionFromBefore05IsRefusedAndItsKeyStays(_ digest: String, _ otherEntry: String) throws {
+        try SecretFile.write(store.path, Array(#"{"\#(digest)": "old"\#(otherEntry)}"#.utf8))
+        #expect(store.identifier(of: .inference) == nil && store.isRefused(.inference) && !store.isRefused(.batch))
+        try store.save("new", for: .inference)
+        #expect(store.identifier(of: changed(.inference)) == "new" && !store.isRefused(.inference))
+        #expect(String(decoding: try SecretFile.read(store.path), as: UTF8.self).contains(digest))
     }
 }

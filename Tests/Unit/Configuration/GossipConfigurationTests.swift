@@ -27,7 +27,7 @@ private func decode(_ fields: String) throws(ConfigurationErrors) -> NodeConfigu
             "gossip: { bytesPerSecond: 65536, burstBytes: 262144, peersPerTick: 8 }",
             "gossip: { periodSeconds: 2.5, deltaRecords: 32, bytesPerOrigin: 8192, memoryBytes: 1048576 }",
             "gossip: { activePeers: 8, activeViewAbove: 16, rotationSeconds: 30 }",
-            "gossip: { highestVersion: 1 }",
+            "gossip: { periodSeconds: 2, probeTimeoutSeconds: 3 }",
         ])
     func roundTrip(_ fields: String) throws {
         let node = try decode(fields)
@@ -40,15 +40,13 @@ private func decode(_ fields: String) throws(ConfigurationErrors) -> NodeConfigu
 
     /// Each setting rejects a negative number and a string.
     @Test func eachSettingIsNamed() throws {
-        for setting in SettingField.all
-        where !setting.name.hasSuffix("OverheadBytes")
-            && setting.name != "acknowledgementBytes"
-        {
+        for setting in SettingField.all {
             #expect(throws: ConfigurationErrors.self) { try decode("gossip: { \(setting.name): -1 }") }
             #expect(throws: ConfigurationErrors.self) { try decode("gossip: { \(setting.name): 'many' }") }
         }
-        // Every field of `Settings` has a name here: what is added there must be added to the table.
-        let fields = Mirror(reflecting: Settings()).children.compactMap { $0.label.map { String($0.dropFirst()) } }
+        // The fields with a range, which are wrapped, are those that a file can set.
+        let labels = Mirror(reflecting: Settings()).children.compactMap(\.label)
+        let fields = labels.filter { $0.hasPrefix("_") }.map { String($0.dropFirst()) }
         #expect(SettingField.all.map(\.name).sorted() == fields.sorted())
     }
 
@@ -60,7 +58,7 @@ private func decode(_ fields: String) throws(ConfigurationErrors) -> NodeConfigu
             ("periodSeconds: 0", "3: gossip.periodSeconds: found 0; allowed: a number of seconds from 0.05 to 60"),
             ("bytesPerSec: 1", "gossip.bytesPerSec: unknown key; did you mean `bytesPerSecond`?"),
             ("requestOverheadBytes: 1", "gossip.requestOverheadBytes: unknown key"),
-            ("lowestVersion: 2, highestVersion: 1", "gossip.highestVersion: lowestVersion is 2, highestVersion 1"),
+            ("highestVersion: 1", "gossip.highestVersion: unknown key"),
             ("deadAfterSeconds: 2", "gossip.deadAfterSeconds: a node would be dead before it is unreachable"),
         ])
     func rules(fields: String, expected: String) {

@@ -43,7 +43,7 @@ import Transport
 
     @Test(
         arguments: [
-            (.reached, 200, .ok), (.refused, 200, .fail), (.timedOut, 200, .fail), (nil, 429, .warn), (nil, 500, .warn),
+            (.reached, 200, .ok), (.refused, 200, .fail), (nil, 429, .warn), (nil, 500, .warn),
             (nil, 404, nil),
         ] as [(DialBack.Result?, Int, Finding.Level?)])
     func dialBackResults(result: DialBack.Result?, status: Int, level: Finding.Level?) {

@@ -11,10 +11,7 @@ import Testing
         Claim(node: node("a"), version: Version(generation: 1, sequence: 2), state: .suspect),
         Claim(node: node("b-2"), version: Version(generation: (1 << 40) - 1, sequence: (1 << 24) - 1), state: .left),
     ]
-    static let messages: [Message] = WireLimits.versions.flatMap { version in
-        newest.map { Message($0.body, claims: $0.claims, version: version) }
-    }
-    static let newest: [Message] = [
+    static let messages: [Message] = [
         Message(.summary(Summary(hash: 0x0102_0304_0506_0708, nodes: 9)), claims: claims),
         Message(.buckets((0..<64).map { UInt64($0) &* 0x9e37_79b9_7f4a_7c15 })),
         Message(.digest(mask: .max, [entry, DigestEntry(origin: 0)])),
@@ -47,7 +44,8 @@ import Testing
                 let index = Int.random(in: 0..<bytes.count, using: &random)
                 bytes[index] = UInt8(truncatingIfNeeded: random.next())
             }
-            if let message = try? Message.decode(bytes) { #expect(message.encode() == bytes) }
+            guard let message = try? Message.decode(bytes), bytes[0] == WireLimits.version else { continue }
+            #expect(message.encode() == bytes)
         }
     }
 

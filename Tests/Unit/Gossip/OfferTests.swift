@@ -1,6 +1,7 @@
 import FoundationEssentials
-import Gossip
 import Testing
+
+@testable import Gossip
 
 @Suite struct DirectOfferTests {
     /// A dead node is retained longer, but not forever, if its catalog offers its endpoints to others.

@@ -11,7 +11,7 @@ import Testing
         scenario = scenario.doing(
             Step(at: 10, .misbehave("n3", misbehaviour)), Step(at: 40, .publish("honest", .catalog, mark: "news"))
         ).expecting(.seen(mark: "news", share: 1, withinSeconds: 20))
-        scenario.settings.maximumRecordBytes = 16_384
+        scenario.settings.bytesPerOrigin = 49_152
         return scenario
     }
 

@@ -100,14 +100,6 @@ import Testing
         #expect(scenario.run().failure == nil)
     }
 
-    @Test func bothWireVersionsWorkInOneMesh() {
-        let scenario = Scenario.idle(6, seconds: 60).naming(1, 2).doing(
-            Step(at: 0, .version("n1", 1)), Step(at: 0, .version("n2", 1)),
-            Step(at: 20, .publish("n1", .catalog, mark: "old")), Step(at: 30, .version("n2", 2))
-        ).expecting(.seen(mark: "old", share: 1, withinSeconds: 3), .converged(after: nil, withinSeconds: 20))
-        #expect(scenario.run().failure == nil)
-    }
-
     @Test func theLastKnownMeshHelpsWhereSeedsAreGone() {
         var scenario = Scenario.idle(5, seconds: 60).naming(0)
         scenario.groups.append(NodeGroup(name: "others", members: .rest))

@@ -16,10 +16,6 @@ private let routingStudies = [
 
 /// The bounds of the project's own studies must reject a worse policy.
 struct ShippedStudyTests {
-    @Test(arguments: routingStudies) func noneUsesTheOracleOfSlots(name: String) throws {
-        #expect(try !routingStudy(name).placements.contains(.slotOracle))
-    }
-
     @Test(arguments: routingStudies) func roundRobinInPlaceOfOursFailsOnTheTimeToStart(name: String) throws {
         var study = try routingStudy(name)
         study.requests = 4000

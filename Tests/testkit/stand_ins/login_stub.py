@@ -122,6 +122,8 @@ class Handler(JSONHandler):
                                for site, server in SITES.items()]}})
         if not self.is_known():
             return None
+        if path == "/v1/whoami":
+            return self.answer(200, {"username": "ada@alpha.example"})
         if path == "/v1/models":
             return self.answer(200, {"data": [{"id": f"model-of-{self.site}", "state": "running", "sites": [],
                                                "capabilities": ["chat"]}]})

@@ -64,7 +64,7 @@ extension AccessCapability {
             })
     }
 
-    /// What sites declare, and what their users have shown: older nodes declare nothing.
+    /// What sites declare, and what their users have shown.
     private func namesSeen() -> [Source: Int] {
         var counts: [Source: Int] = [:]
         for node in meshState.view.mesh.nodes {

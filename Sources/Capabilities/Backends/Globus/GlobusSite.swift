@@ -160,10 +160,9 @@ package final class GlobusSite: Sendable {
         let wanted = others
         worker.spawn { context in
             let alarm = Alarm(loop: context.loop)
-            var backoffSeconds: UInt64 = 1
+            var backoffSeconds = Backoff<UInt64>(first: 1, limit: 60)
             while await !self.register(waiting, wanted) {
-                await alarm.sleep(nanoseconds: backoffSeconds * 1_000_000_000)
-                backoffSeconds = min(backoffSeconds * 2, 60)
+                await alarm.sleep(nanoseconds: backoffSeconds.next() * 1_000_000_000)
             }
         }
     }
@@ -204,6 +203,10 @@ package final class GlobusSite: Sendable {
 
     func registered(_ function: FunctionStore.Function) async throws -> String {
         if let known = store.identifier(of: function) { return known }
+        guard !store.isRefused(function) else {
+            throw CommandFailure(
+                exitCode: 1, message: "a release before 0.5 has registered \(function.name): \(FunctionStore.renewalAdvice)")
+        }
         let identifier = try await service.register(function.registration())
         try store.save(identifier, for: function)
         log.info("registered \(function.name) with Globus Compute as \(identifier)")

@@ -16,15 +16,14 @@ package struct FunctionStore: Sendable {
         package let summary: String
         /// Whether anyone may run it on endpoints that they can access. Other sites' clients need this to submit directly.
         package var isPublic = false
-        /// Oldest first. `source` has the last one.
-        let revisions: [FunctionRevision]
+        let revision: FunctionRevision
 
         /// Runs a request on an inference server.
         package static var inference: Function {
             Function(
                 name: "meshnode_inference", source: GlobusFunctions.inferenceSource,
                 summary: "MeshNode: asks the inference server and streams its answer to the node",
-                revisions: FunctionRevision.inference)
+                revision: .inference)
         }
 
         /// Reports which models are running.
@@ -32,7 +31,7 @@ package struct FunctionStore: Sendable {
             Function(
                 name: "meshnode_status", source: GlobusFunctions.statusSource,
                 summary: "MeshNode: which models run, start or queue",
-                revisions: FunctionRevision.status)
+                revision: .status)
         }
 
         /// Processes a file of requests.
@@ -40,14 +39,14 @@ package struct FunctionStore: Sendable {
             Function(
                 name: "meshnode_batch", source: GlobusFunctions.batchSource,
                 summary: "MeshNode: works through a file of requests beside an inference server",
-                revisions: FunctionRevision.batch)
+                revision: .batch)
         }
 
         /// Submits and follows jobs on a login node.
         package static func jobs(source: String) -> Function {
             Function(
                 name: "meshnode_jobs", source: source, summary: "MeshNode: submits, lists and cancels a model's jobs",
-                revisions: FunctionRevision.jobs)
+                revision: .jobs)
         }
 
         /// The public version of this function.
@@ -57,18 +56,23 @@ package struct FunctionStore: Sendable {
             return function
         }
 
+        fileprivate var closed: Function {
+            var function = self
+            function.isPublic = false
+            return function
+        }
+
         /// Changes with the source, so that a new version is registered again.
         var digest: String {
             Digest.hex(Digest.sha256(Array((name + "\n" + source + (isPublic ? "\npublic" : "")).utf8)))
         }
 
-        /// The key of the latest registration of a revision, which is an index of `revisions`.
-        fileprivate func key(ofRevision index: Int) -> String { "\(name) revision \(index + 1)\(isPublic ? " public" : "")" }
+        /// The key of the latest registration of a revision.
+        fileprivate func key(ofRevision number: Int) -> String { "\(name) revision \(number)\(isPublic ? " public" : "")" }
 
-        /// The keys under which a registration of a revision may be stored, in the order of preference.
-        fileprivate func keys(ofRevision index: Int) -> [String] {
-            let released = revisions[index].releasedDigests.map { isPublic ? [$0.public] : [$0.public, $0.private] }
-            return [key(ofRevision: index)] + (released ?? [])
+        /// The keys of registrations that the node cannot work with.
+        fileprivate var formerKeys: [String] {
+            revision.formerDigests + (1..<revision.number).map(closed.key(ofRevision:))
         }
 
         package func registration(_ strategy: FunctionRegistration.Strategy = .pureSource, group: String? = nil)
@@ -85,45 +89,35 @@ package struct FunctionStore: Sendable {
 
     /// The UUID of a function, or nil if it is not registered. A public registration also serves for the private function.
     ///
-    /// An earlier release's registration stays in use until the operator renews it, because endpoints may allow no other.
+    /// A registration of the same revision stays in use until the operator renews it, because endpoints may allow no other.
     package func identifier(of function: Function) -> String? {
         let entries = entries()
-        return Self.current(function, in: entries) ?? Self.earlier(function, in: entries)?.identifier
+        if let current = Self.current(function, in: entries) { return current }
+        let earlier = entries[function.key(ofRevision: function.revision.number)]
+        let isFormer = function.formerKeys.contains { entries[$0] == earlier }
+        return isFormer ? nil : earlier
     }
 
-    /// Whether only an earlier release's version of a function is registered.
-    package func isOutdated(_ function: Function) -> Bool { missingFeatures(of: function) != nil }
+    /// Whether a function is registered with today's source.
+    package func isCurrent(_ function: Function) -> Bool { Self.current(function, in: entries()) != nil }
 
-    /// What the registered version of a function lacks; nil unless it is an earlier release's.
-    package func missingFeatures(of function: Function) -> [FunctionFeature]? {
+    /// Whether a function is registered, but only in a form that is too old. The node does not replace it by itself, because
+    /// endpoints may not allow the new one yet.
+    package func isRefused(_ function: Function) -> Bool {
         let entries = entries()
-        guard Self.current(function, in: entries) == nil, let earlier = Self.earlier(function, in: entries) else {
-            return nil
-        }
-        return function.revisions.dropFirst(earlier.revision + 1).flatMap(\.adds)
+        return identifier(of: function.closed) == nil && function.formerKeys.contains { entries[$0] != nil }
     }
 
     private static func current(_ function: Function, in entries: [String: String]) -> String? {
         entries[function.opened.digest] ?? entries[function.digest]
     }
 
-    private static func earlier(_ function: Function, in entries: [String: String]) -> (identifier: String, revision: Int)? {
-        for revision in function.revisions.indices.reversed() {
-            for key in function.keys(ofRevision: revision) {
-                if let identifier = entries[key] { return (identifier, revision) }
-            }
-        }
-        return nil
-    }
-
     /// Saves the UUID of a function.
     package func save(_ identifier: String, for function: Function) throws(CommandFailure) {
         var entries = entries()
         entries[function.digest] = identifier
-        var closed = function
-        closed.isPublic = false
-        for variant in [function, closed] {
-            entries[variant.key(ofRevision: function.revisions.count - 1)] = Self.current(variant, in: entries)
+        for variant in [function, function.closed] {
+            entries[variant.key(ofRevision: function.revision.number)] = Self.current(variant, in: entries)
         }
         do {
             let encoder = JSONEncoder()

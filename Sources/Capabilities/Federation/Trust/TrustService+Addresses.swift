@@ -84,8 +84,7 @@ extension TrustService {
     }
 }
 
-/// When a node asks for a certificate with its new address. The authority must first have heard of that, and one of release 0.4.0 or
-/// earlier never adds it.
+/// When a node asks for a certificate with its new address. The authority must first have heard of that.
 struct AddressRenewal {
     private static let pausesSeconds: [UInt64] = [1, 5, 15, 60, 600]
     /// For so long after a move, peers may be alive only in this node's memory.

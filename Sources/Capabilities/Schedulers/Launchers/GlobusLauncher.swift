@@ -78,7 +78,6 @@ package final class GlobusLauncher: Launcher {
 
     package func dryRun(_ submission: Submission) throws(LaunchError) -> String? {
         let isSlurm = try facts().isSlurm
-        // The function of release 0.2.0 knows the order by this name.
         let result = try run("rehearse") { $0.field("model", EndpointTemplates.label(of: submission.model)) }
         let output = result["output"]?.text ?? ""
         guard isSlurm else { return PBSLauncher.answer(inDryRun: output) }
@@ -131,13 +130,6 @@ package final class GlobusLauncher: Launcher {
         }
         let result = try client.result(of: order, source: Self.functionSource, at: endpoint, seconds: Self.taskSeconds)
         guard let error = result["error"]?.text else { return result }
-        // The function of release 0.2.0 takes a shared job's recipe for a wrong one.
-        if error.hasSuffix(#"has the unknown field "commands""#) {
-            throw LaunchError("a shared job needs a newer meshnode_jobs: run meshnode globus register")
-        }
-        for key in ["gpuCheck", "gpuMemoryFraction"] where error.hasSuffix(#"has the unknown field "\#(key)""#) {
-            throw LaunchError("\(key) needs a newer meshnode_jobs: run meshnode globus register")
-        }
         let reason = result["errorOutput"]?.text.flatMap { SchedulerText.reason(inErrorOutput: $0.utf8) }
         throw LaunchError(reason ?? printable(error.utf8, limit: 400))
     }

@@ -6,7 +6,7 @@ import OperatingSystem
 import Scaling
 import Trust
 
-/// What an endpoint's listing says of one recipe. The functions of earlier releases say less, and what they leave out is no fault.
+/// What an endpoint's listing says of one recipe.
 struct ListedRecipe {
     private static let maxFaultBytes = 600
 
@@ -35,12 +35,9 @@ struct ListedRecipe {
     }
 
     private func mismatch(_ expectation: RecipeExpectation) -> String? {
-        guard listing["recipes"]?[label]?.text != nil else {
-            return listing["faults"]?.pairs == nil ? "is missing, or the registered function rejects it" : "is missing"
-        }
-        guard let parts = listing["parts"] else { return nil }
+        guard listing["recipes"]?[label]?.text != nil else { return "is missing" }
         let served = listing["served"]?[label]
-        switch (expectation, parts[label]?["commands"]) {
+        switch (expectation, listing["parts"]?[label]?["commands"]) {
         case (.own, .some): return "has commands, but a model's own jobs need one command"
         case (.shared, .none): return "has one command, but a shared job needs commands"
         case (.own(let wanted), .none): return Self.wrongName(served, wanted: wanted)

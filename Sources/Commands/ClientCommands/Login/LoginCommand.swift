@@ -59,9 +59,7 @@ package enum LoginCommand {
         do throws(CommandFailure) {
             let client = try NodeClient(node: node, token: token.accessToken, timeoutSeconds: 30)
             let response = try client.fetch("/v1/whoami")
-            // Release ce80511 lacks that route.
-            if response.status == 404 { _ = try client.get("/v1/models") }
-            return [200, 404].contains(response.status) ? nil : client.explain(response)
+            return response.status == 200 ? nil : client.explain(response)
         } catch { return error.message }
     }
 

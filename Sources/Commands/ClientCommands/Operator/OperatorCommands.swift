@@ -33,7 +33,6 @@ package enum DrainCommand {
         guard times["from"] == nil || !invocation.flag(.waitUntilDrained) else {
             throw CommandFailure(exitCode: 2, message: "drain: --from and --wait are both given; allowed: one of them")
         }
-        // An older node would ignore times at the usual path, and drain at once.
         var body = try times.isEmpty ? client.get(path, method: "POST") : client.post("/mesh/maintenance", times)
         var status = try decode(DrainStatus.self, body)
         if invocation.flag(.waitUntilDrained) {

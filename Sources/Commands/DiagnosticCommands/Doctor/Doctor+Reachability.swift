@@ -157,10 +157,6 @@ extension Doctor {
                 "dial-back", "\(report.peer) does not reach this node at \(address)",
                 "does advertise.mesh name an address that leads to listen.mesh? check port forwarding and NAT, and give the network team "
                     + "meshnode doctor --firewall; if no port can be opened, name carriers (see \(ManualPage.network))")
-        case .timedOut:
-            return .fail(
-                "dial-back", "\(report.peer) gets no answer from \(address)",
-                "inbound TCP to it is dropped: \(NodeHealth.adviceIfUnreachable)")
         }
     }
 

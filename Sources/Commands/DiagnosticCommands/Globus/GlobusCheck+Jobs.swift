@@ -31,9 +31,6 @@ extension GlobusCheck: JobEndpointClient {
 extension GlobusCheck {
     /// Lists the jobs, asks whether the scheduler would take one more, and compares its recipe with the models.
     func scheduler(of jobs: SubmittedJobs, _ launcher: any Launcher) throws(CheckFailure) -> String {
-        if let problem = outdatedFunctions.problems.first(where: { $0.model == "@\(jobs.name)" }) {
-            throw CheckFailure(problem.what, advice: problem.advice)
-        }
         let listing: JobListing
         do throws(LaunchError) { listing = try launcher.list(following: []) } catch {
             throw CheckFailure(

@@ -1,9 +1,11 @@
+import APITypes
 import Backends
 import BackendsSettings
 import Base
 import Configuration
 import Globus
 import OperatingSystem
+import Schedulers
 
 /// Checks that run tasks on the endpoints.
 extension GlobusCheck {
@@ -182,6 +184,9 @@ extension GlobusCheck {
 
     func requireRegistered(_ function: String?) throws(CheckFailure) -> String {
         if let function { return function }
+        if let problem = site.store.refusal(for: site.configuration, jobsSource: { GlobusLauncher.functionSource }) {
+            throw CheckFailure(problem.what, advice: problem.advice)
+        }
         throw CheckFailure(
             "our function is not registered yet", advice: "run: meshnode globus register --config FILE (or start the node)")
     }

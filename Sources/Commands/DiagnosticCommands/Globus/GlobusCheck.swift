@@ -25,10 +25,6 @@ struct GlobusCheck: SteppedCheck {
         var name: String { globus.upstreamModel ?? model.id }
     }
 
-    var outdatedFunctions: OutdatedFunctions {
-        OutdatedFunctions(site, site.configuration) { GlobusLauncher.functionSource }
-    }
-
     /// Runs all steps, skipping those that depend on a failed one.
     ///
     /// - Parameters:

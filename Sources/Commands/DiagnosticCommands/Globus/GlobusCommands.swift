@@ -41,7 +41,7 @@ package enum GlobusRegisterCommand {
         for kind in kinds {
             // Register the same variant as the node would, so that the node finds this registration.
             let function = isPublic || isOffered && kind.name == FunctionStore.Function.inference.name ? kind.opened : kind
-            if !invocation.flag(.force), !store.isOutdated(function), let existingID = store.identifier(of: function) {
+            if !invocation.flag(.force), store.isCurrent(function), let existingID = store.identifier(of: function) {
                 rows.append(Registered(name: function.name, id: existingID, new: false))
                 continue
             }
@@ -93,7 +93,6 @@ package enum GlobusCheckCommand {
         if let compute = configuration.globusCompute {
             let check = try makeCheck(configuration, compute, taskSeconds: invocation.number(.taskTimeout) ?? 300)
             succeeded = check.run(logins: logins, report)
-            for warning in check.outdatedFunctions.warnings { Output.note(warning) }
             if check.models.isEmpty, !configuration.hasJobsAtEndpoints {
                 Output.note("no model of this configuration is behind Globus Compute")
             }

@@ -6,7 +6,7 @@ extension Step {
     /// The kinds of step, as named in files.
     enum Kind: String, CaseIterable {
         case start, crash, leave, pause, resume, slow, clock, publish, storm, partition, cut, clog, unclog, heal, network
-        case diskFull, damageDisk, renew, trust, version, misbehave, mark
+        case diskFull, damageDisk, renew, trust, misbehave, mark
     }
 
     static func decode(_ fields: ConfigurationFields, _ names: ScenarioNames, of scenario: Scenario) -> Step {
@@ -64,9 +64,6 @@ extension Step {
             return .trust(
                 group(), oldRoot: fields["oldRoot"].boolean(default: true),
                 newRoot: fields["newRoot"].boolean(default: true))
-        case .version:
-            let versions = Int(WireLimits.versions.lowerBound)...Int(WireLimits.versions.upperBound)
-            return .version(group(), UInt8(fields["version"].integer(in: versions)))
         case .misbehave: return .misbehave(group(), fields["how"].optional { $0.enumeration(Misbehaviour.self) ?? .forge })
         case .mark: return .mark(names.newMark(fields["name"]))
         }
@@ -119,9 +116,6 @@ extension Step {
             row.field("group", group)
             row.field("oldRoot", oldRoot, default: true)
             row.field("newRoot", newRoot, default: true)
-        case .version(let group, let version):
-            row.field("group", group)
-            row.field("version", Int(version))
         case .misbehave(let group, let how):
             row.field("group", group)
             row.field("how", how?.rawValue)
@@ -150,7 +144,6 @@ extension Step {
         case .damageDisk: .damageDisk
         case .renew: .renew
         case .trust: .trust
-        case .version: .version
         case .misbehave: .misbehave
         case .mark: .mark
         }

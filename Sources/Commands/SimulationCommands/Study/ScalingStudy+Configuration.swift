@@ -82,7 +82,6 @@ extension ScalingStudy.Site {
             site.maxServers = fields["maxServers"].integer(in: 1...256, default: site.maxServers)
             site.queueSeconds = fields["queueSeconds"].span(in: 0...86_400, unit: "seconds", default: site.queueSeconds)
             site.loadSeconds = fields["loadSeconds"].span(in: 1...86_400, unit: "seconds", default: site.loadSeconds)
-            site.isOlder = fields["older"].boolean(default: false)
             return site
         }
     }

@@ -36,8 +36,6 @@ final class ForwardedRequest {
     private let exchange: HTTPExchange
     /// Nil for an upload, which is passed on as it arrives.
     private let bodyRange: Range<Int>?
-    /// Whether the body is a JSON object. It is then declared as one, because nodes before 0.3.0 pass the client's content type on.
-    private let isJSON: Bool
     private var hasBegunUpload = false
     private let method: StaticString
     private let dialect: Dialect
@@ -82,7 +80,7 @@ final class ForwardedRequest {
         }
         var fields = Fields(bytes: UnsafeRawBufferPointer(rebasing: exchange.headBytes[body ?? 0..<0]))
         // Validation of the body is left to the node.
-        isJSON = (try? JSONScanner.object(fields.bytes, visitor: &fields)) != nil
+        _ = try? JSONScanner.object(fields.bytes, visitor: &fields)
         (self.exchange, bodyRange, self.dialect, self.chooser, self.tokens) = (exchange, body, dialect, chooser, tokens)
         model = fields.model
         // These endpoints take multipart forms, in which the scan above finds no model.
@@ -314,7 +312,6 @@ final class ForwardedRequest {
                 switch field.name {
                 case .host, .authorization, .xAPIKey, .cookie, .contentLength, .expect: continue
                 case .meshSite, .meshResume, .idempotencyKey: if resumption != nil { continue }
-                case .contentType where isJSON: continue
                 default: break
                 }
                 connection.field(
@@ -323,7 +320,6 @@ final class ForwardedRequest {
             }
         }
         connection.field("Authorization", "Bearer \(token)")
-        if isJSON { connection.field("Content-Type", "application/json") }
         if let idempotencyKey { connection.field("Idempotency-Key", idempotencyKey) }
         if let resumption { connection.field("Mesh-Site", resumption.site) }
         if bodyRange == nil { connection.field("Expect", "100-continue") }

@@ -38,11 +38,10 @@ package enum SetupCommand {
         if authority != nil { target.rootsFile = "\(files.directory)/roots.pem" }
         for warning in client.warnings(target) { Output.note(warning) }
         let isCodex = client.name == Client.codex.name
-        if isCodex { target.offersCodexCatalog = (try? user.get(CodexCatalog.path)) != nil }
         let webUI = isOpenWebUI ? try OpenWebUISetup(user: user) : nil
         try webUI?.chooseEmbeddingModel(given: invocation.text(.embeddingModel), beside: model, for: &target)
         if invocation.flag(.show) { return show(client, target) }
-        if isCodex, target.offersCodexCatalog { target.installedCodex = InstalledCodex.find() }
+        if isCodex { target.installedCodex = InstalledCodex.find() }
 
         let now = Int64(time(nil))
         let ownKey = try webUI?.ownKey(for: target, now: now)

@@ -365,7 +365,7 @@ extension Variant {
         let withdrawn = withdrawnCapabilities.names
         guard !withdrawn.isEmpty else { return }
         capabilities = Fact(capabilities.value?.filter { !withdrawn.contains($0) }, .observed)
-        // Older nodes read only `lacks`. They would refuse requests for any other capability that every site lacks.
+        // Only tools: nodes refuse requests for a capability that every site lacks.
         if withdrawn.contains("tools"), !lacks.contains("tools") { lacks.append("tools") }
     }
 }

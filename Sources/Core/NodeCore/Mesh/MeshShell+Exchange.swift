@@ -109,9 +109,9 @@ extension MeshShell {
         // A handshake that begins just before the deadline would be wasted.
         try await pool.awaitTurn(for: upstream, deadline: deadline &- UInt64(timeoutSeconds / 2 * 1e9))
         var peer: NodeID?
-        let path = message.usesShortPath ? MeshWire.shortGossipPath : MeshWire.gossipPath
         let response = try await pool.request(
-            upstream, method: "POST", target: path.description, body: message.encode(), host: MeshWire.gossipHost,
+            upstream, method: "POST", target: MeshWire.shortGossipPath.description, body: message.encode(),
+            host: MeshWire.gossipHost,
             limit: WireLimits.messageBytes, deadline: deadline
         ) { (stream) throws(TransportError) in
             peer = stream.peerIdentity as? NodeID
@@ -120,7 +120,7 @@ extension MeshShell {
             }
         }
         guard let peer else { throw TransportError(.protocolViolation, "the peer did not authenticate") }
-        if response.status == 204, message.usesShortPath { return (peer, message.bareAck) }
+        if response.status == 204 { return (peer, Message(.ack)) }
         guard response.status == 200 else { throw TransportError(.protocolViolation, "it answered \(response.status)") }
         do throws(CodecError) {
             return (peer, try Message.decode(response.body))
@@ -164,14 +164,6 @@ extension MeshShell {
         guard meshState.blocks.current?.peer(node, nowSeconds: wallSeconds) != nil else { return }
         throw TransportError(.revoked, "it is blocked here")
     }
-}
-
-extension Message {
-    /// Whether the peer accepts the message on the short path. Version 1 peers do not.
-    fileprivate var usesShortPath: Bool { version > 1 }
-
-    /// The message that an empty reply stands for.
-    fileprivate var bareAck: Message { Message(.ack, version: version) }
 }
 
 /// Reports direct uses of a site's endpoints to its nodes when they are back.

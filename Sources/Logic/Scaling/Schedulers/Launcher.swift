@@ -20,7 +20,7 @@ package struct Submission: Sendable {
     package var model: String
     /// A JSON object that tells the job how to reach its node, and holds its token.
     package var contact: String
-    /// A JSON array that tells it the same of that node's replicas. An earlier release's function for jobs would reject it in `contact`.
+    /// A JSON array that tells it the same of that node's replicas.
     package var replicas = "[]"
     /// A launcher that has the model's recipe itself ignores this one.
     package var recipe: JobRecipe
@@ -68,9 +68,8 @@ package struct JobConstraints: Codable, Equatable, Sendable {
 /// What is known of a recipe that a launcher has itself.
 package struct RecipeSummary: Equatable, Sendable {
     package var digest: String
-    /// Nil if the endpoint runs the function of release 0.2.0.
     package var walltimeSeconds: Int?
-    /// For a shared job: the digests of its commands by model, and of all else. Functions up to release 0.3.0 report neither.
+    /// For a shared job: the digests of its commands by model, and of all else.
     package var commands: [String: String] = [:]
     package var base: String?
 

@@ -2,7 +2,6 @@ import Base
 
 /// Asks Slurm for its jobs, and reads the answer.
 package enum SlurmListing {
-    /// Release 0.2.0 asks for the columns up to `reason`, and an endpoint may still run its function.
     private enum Column: Int, CaseIterable {
         case id, name, state, start, end, used, nodes, hosts, reason, allocated, perJob, perNode, exitCode
 
@@ -49,9 +48,9 @@ package enum SlurmListing {
     }
 
     private static func report(_ fields: [Substring], now: Double) -> JobReport? {
-        func value(_ column: Column) -> Substring { column.rawValue < fields.count ? fields[column.rawValue].trimmed : "" }
+        func value(_ column: Column) -> Substring { fields[column.rawValue].trimmed }
         func seconds(until column: Column) -> Double? { UInt32(value(column)).map { max(Double($0) - now, 0) } }
-        guard fields.count > Column.reason.rawValue, UInt64(value(.id)) != nil else { return nil }
+        guard fields.count >= Column.allCases.count, UInt64(value(.id)) != nil else { return nil }
 
         var state = state(value(.state), reason: value(.reason), startsInSeconds: seconds(until: .start))
         if case .ended(.exited) = state, isUnreached(value(.exitCode)) { state = .ended(.unreached) }

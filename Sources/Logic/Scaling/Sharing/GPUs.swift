@@ -71,10 +71,10 @@ package struct JobInventory: Decodable, Sendable, Equatable {
     package var servers: [ServerOrder] = []
     /// How those have ended that are still ordered, by name.
     package var ended: [String: String] = [:]
-    /// The names of its GPUs, by position. Jobs of release 0.3.0 report neither this nor the next.
+    /// The names of its GPUs, by position; nil if nothing on its host names them.
     package var names: [String]?
     /// Why GPUs have failed the site's check, by position.
-    package var faulty: [Int: String]?
+    package var faulty: [Int: String] = [:]
 
     package init(commands: [String: String]) { self.commands = commands }
 
@@ -84,7 +84,7 @@ package struct JobInventory: Decodable, Sendable, Equatable {
             text.utf8.count <= 512 && text.utf8.allSatisfy { (0x20...0x7e).contains($0) }
         }
         return ended.values.allSatisfy(isPlain) && (names ?? []).allSatisfy(isPlain)
-            && (faulty ?? [:]).values.allSatisfy(isPlain)
+            && faulty.values.allSatisfy(isPlain)
             && servers.allSatisfy { isPlain($0.model) && (1...GPUNeed.whole).contains($0.share) }
     }
 }

@@ -19,8 +19,6 @@ public final class Candidate: Sendable {
     public let api: String?
     /// Whether using this candidate sends request data to another site.
     public let isRemote: Bool
-    /// Whether its node's mesh port has at least `Identity.currentPort`.
-    public let hasCurrentPort: Bool
     /// Whether the candidate belongs to this node's federation.
     public let isOwn: Bool
     /// Whether the model is running, reachable and open to all users. A request's own needs may still exclude it.
@@ -35,9 +33,8 @@ public final class Candidate: Sendable {
     /// - Parameter vouching: the trust of the candidate's site in this node's site, or nil if no user needs to be vouched for.
     public init(
         node: NodeID, isLocal: Bool, nodeState: NodeState, isDraining: Bool, variant: Variant, load: LiveLoad,
-        vouching: Vouching? = nil, api: String? = nil, portVersion: UInt8? = nil
+        vouching: Vouching? = nil, api: String? = nil
     ) {
-        hasCurrentPort = portVersion ?? 1 >= Identity.currentPort
         self.vouching = vouching
         self.api = api
         isRemote = !isLocal && vouching?.isOwn != true

@@ -168,7 +168,7 @@ public final class LiveLoad: Sendable {
 
     /// A report that is younger than this needs no probe.
     static let freshNanoseconds: UInt64 = 250_000_000
-    /// Backoff after an unanswered probe. Nodes of release ce80511 answer none.
+    /// Backoff after an unanswered probe.
     static let probeBackoffNanoseconds: UInt64 = 30_000_000_000
 
     func isProbeDue(now: UInt64) -> Bool {

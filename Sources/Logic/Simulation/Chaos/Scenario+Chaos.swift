@@ -113,10 +113,6 @@ struct ChaosScript {
         case .everyoneRestarts:
             add(at, .crash("all", isSilent: false))
             add(at + random.unit(), .start("all", disk: disk()))
-        case .downgrade:
-            let some = someNodes()
-            add(at, .version(some, 1))
-            add(until, .version(some, 2))
         case .hostility:
             guard hostile == nil, let node = random.pick(1, of: candidates).first else { return }
             hostile = node
@@ -178,7 +174,7 @@ struct ChaosScript {
 /// A kind of fault that chaos can inject.
 enum ChaosFault: CaseIterable {
     case crash, restart, leave, pause, slow, clock, split, cut, clog, network, publish, storm, fullDisk, damagedDisk, renewal
-    case everyoneRestarts, hostility, downgrade
+    case everyoneRestarts, hostility
 
     /// The fault's relative probability.
     var weight: Int {
@@ -186,7 +182,7 @@ enum ChaosFault: CaseIterable {
         case .crash, .restart, .publish: 4
         case .pause, .split, .network, .cut: 3
         case .leave, .slow, .clock, .clog, .renewal: 2
-        case .storm, .fullDisk, .damagedDisk, .everyoneRestarts, .hostility, .downgrade: 1
+        case .storm, .fullDisk, .damagedDisk, .everyoneRestarts, .hostility: 1
         }
     }
 

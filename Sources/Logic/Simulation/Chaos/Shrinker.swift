@@ -252,7 +252,7 @@ extension Step.Action {
         case .start(let group, _), .crash(let group, _), .leave(let group), .pause(let group), .resume(let group),
             .slow(let group, _), .clock(let group, _, _), .publish(let group, _, _), .storm(let group, _, _),
             .clog(let group, _), .diskFull(let group, _), .damageDisk(let group), .renew(let group, _),
-            .trust(let group, _, _), .version(let group, _), .misbehave(let group, _):
+            .trust(let group, _, _), .misbehave(let group, _):
             [group]
         case .partition(let groups): groups
         case .cut(let from, let to): [from, to]

@@ -13,8 +13,6 @@ package struct ScalingStudy: Sendable, Equatable {
         package var maxServers = 8
         package var queueSeconds = 60.0...600.0
         package var loadSeconds = 240.0...300.0
-        /// Whether its node publishes neither demand nor plans. It then always scales by FIRST's rule.
-        package var isOlder = false
 
         package init(name: String) { self.name = name }
     }

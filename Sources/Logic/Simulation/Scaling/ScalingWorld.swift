@@ -25,15 +25,14 @@ struct ScalingWorld {
         /// Its users' requests that wait, oldest first from `head`.
         var queue: [ScalingTraffic.Request] = []
         var head = 0
-        /// Its users' requests that run, anywhere, and those of older sites' users that run here.
+        /// Its users' requests that run, anywhere.
         var inFlight = 0
-        var unreported = 0
         var arrivals = Scaling.Arrivals()
         var rule: FirstRule?
         var planner: Planner?
         var reserve: OwnerReserve?
-        var gauges = (own: DemandGauge(), unreported: DemandGauge())
-        var usedAt = (own: -Double.infinity, unreported: -Double.infinity)
+        var gauge = DemandGauge()
+        var usedAt = -Double.infinity
         var random: SeededGenerator
 
         var waiting: Int { queue.count - head }
@@ -74,8 +73,8 @@ struct ScalingWorld {
         (self.study, self.isRouted) = (study, isRouted)
         for (index, declared) in study.sites.enumerated() {
             var site = Site(random: SeededGenerator(seed: mix64(seed ^ 0x51e) &+ UInt64(index)))
-            if let settings = rule ?? (declared.isOlder ? FirstRule.Settings.all[0] : nil) {
-                site.rule = FirstRule(settings, maxServers: declared.maxServers)
+            if let rule {
+                site.rule = FirstRule(rule, maxServers: declared.maxServers)
             } else {
                 var settings = Planner.Settings()
                 (settings.servers.max, settings.expectedSeconds) = (declared.maxServers, declared.loadSeconds.upperBound)
@@ -139,7 +138,7 @@ struct ScalingWorld {
 
     private mutating func arrive(_ request: ScalingTraffic.Request) {
         let entry = request.site
-        (now, sites[entry].usedAt.own) = (request.at, request.at)
+        (now, sites[entry].usedAt) = (request.at, request.at)
         if request.at >= 0 { outcome.requests += 1 }
         if case let slots = sites[entry].open.count * study.slots, slots > 0 {
             sites[entry].reserve?.onOwnRequest(now: now)
@@ -158,7 +157,6 @@ struct ScalingWorld {
         guard let server = sites[site].open.min(by: { servers[$0].running < servers[$1].running }) else { return }
         count(1, at: server, from: request.site)
         sites[site].arrivals.add(site == request.site ? .own : .guest)
-        if study.sites[request.site].isOlder { sites[site].usedAt.unreported = now }
         if request.at >= 0, now > request.at { outcome.waits.append(Float(now - request.at)) }
         completions.push(Completion(at: now + request.seconds, server: Int32(server), entry: Int32(request.site)))
     }
@@ -169,7 +167,6 @@ struct ScalingWorld {
         if sites[site].open.contains(server) { sites[site].running += change }
         sites[entry].inFlight += change
         if entry != site { sites[site].guests += change }
-        if study.sites[entry].isOlder { sites[site].unreported += change }
     }
 
     private mutating func complete(_ completion: Completion) {
@@ -247,11 +244,10 @@ struct ScalingWorld {
     // MARK: The nodes' own planner
 
     private mutating func measureDemand() {
-        for index in sites.indices where sites[index].planner != nil {
+        for index in sites.indices {
             let reachable = sites.indices.reduce(0) { $0 + (reaches(index, $1) ? sites[$1].open.count * study.slots : 0) }
-            let (own, unreported) = (sites[index].inFlight + sites[index].waiting, sites[index].unreported)
-            sites[index].gauges.own.observe(requests: Double(own), slots: reachable, seconds: Self.tickSeconds)
-            sites[index].gauges.unreported.observe(requests: Double(unreported), slots: reachable, seconds: Self.tickSeconds)
+            let requests = sites[index].inFlight + sites[index].waiting
+            sites[index].gauge.observe(requests: Double(requests), slots: reachable, seconds: Self.tickSeconds)
             guard sites[index].waiting > 0, reachable == 0 else { continue }
             // A request that finds no server waits for a start, or asks for one where it takes least.
             func order(_ other: Int) -> (Int, Double) {
@@ -265,30 +261,17 @@ struct ScalingWorld {
 
     private func publication(of index: Int) -> Publication {
         var member = known[index].member
-        guard let planner = sites[index].planner else {
-            let count = sites[index].open.isEmpty ? 0 : 1
-            (member.servers.serving, member.servers.planned) = (count, count)
-            member.servers.slots = sites[index].open.count * study.slots
-            return (member, [])
-        }
+        guard let planner = sites[index].planner else { return (member, []) }
         (member.servers, member.isReporting) = (planner.report(now: Self.epoch + now), true)
         member.offer = StartOffer(sites: [StartOffer.any], seconds: planner.startSeconds ?? StartOffer.defaultSeconds)
         member.leavesAt = study.maintenance.flatMap {
             $0.site == index && now < $0.hours.upperBound * 3600 ? Self.epoch + $0.hours.lowerBound * 3600 : nil
         }
-        func demand(_ gauge: DemandGauge, usedAt: Double, isForGuests: Bool) -> [ModelDemand] {
-            guard now - usedAt < 7200 else { return [] }
-            var demand = ModelDemand(id: "", sites: isForGuests ? [member.site] : study.sites.map(\.name))
-            gauge.write(to: &demand)
-            (demand.usedAt, demand.isForGuests) = (Self.epoch + usedAt, isForGuests)
-            return [demand]
-        }
-        let (gauges, usedAt) = (sites[index].gauges, sites[index].usedAt)
-        return (
-            member,
-            demand(gauges.own, usedAt: usedAt.own, isForGuests: false)
-                + demand(gauges.unreported, usedAt: usedAt.unreported, isForGuests: true)
-        )
+        guard now - sites[index].usedAt < 7200 else { return (member, []) }
+        var demand = ModelDemand(id: "", sites: study.sites.map(\.name))
+        sites[index].gauge.write(to: &demand)
+        demand.usedAt = Self.epoch + sites[index].usedAt
+        return (member, [demand])
     }
 
     private func situation(at index: Int) -> Planner.Situation {

@@ -221,8 +221,6 @@ public struct Step: Sendable, Equatable {
         case renew(String, underNewRoot: Bool)
         /// Sets the trusted roots.
         case trust(String, oldRoot: Bool, newRoot: Bool)
-        /// Sets the highest protocol version that the nodes support.
-        case version(String, UInt8)
         /// Makes the nodes hostile; nil makes them honest again.
         case misbehave(String, Misbehaviour?)
         /// Names this point in time.

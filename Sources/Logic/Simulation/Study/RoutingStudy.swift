@@ -98,8 +98,6 @@ extension RoutingStudy {
     public enum Placement: String, Sendable, CaseIterable {
         /// Sees all queues and caches instantly, and minimizes the sum that nodes estimate.
         case oracle
-        /// Sees all queues for slots instantly, and minimizes that wait plus the round trip. It knows nothing of prompts and caches.
-        case slotOracle
         /// The nodes' real policy: `Routing.Choice` and `Routing.AttemptPlan`, with admission control at the serving site.
         case best
         /// Sends fresh probes before each request and picks the least loaded site (Prequal, Wydrowski et al. 2024).
@@ -123,7 +121,7 @@ extension RoutingStudy {
         public var dependsOnViews: Bool {
             switch self {
             case .best, .loadInterpretation, .powerOfTwo, .leastLoaded: true
-            case .oracle, .slotOracle, .probing, .random, .roundRobin, .home, .first: false
+            case .oracle, .probing, .random, .roundRobin, .home, .first: false
             }
         }
     }

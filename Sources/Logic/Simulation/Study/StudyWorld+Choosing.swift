@@ -48,7 +48,7 @@ extension StudyWorld {
         case .powerOfTwo: return leastLoadedSite([weightedRandom(failed), weightedRandom(failed)].compactMap { $0 }, entry)
         case .loadInterpretation: return loadInterpretationChoice(entry, failed)
         case .probing: return probingChoice(entry, failed)
-        case .oracle, .slotOracle: return oracleChoice(request, entry, failed)
+        case .oracle: return oracleChoice(request, entry, failed)
         }
     }
 
@@ -176,7 +176,6 @@ extension StudyWorld {
         let slotSeconds =
             2 * inputs.paths[request.entry][index]
             + site.expectedWait(capacity: inputs.capacities[index], inTransit: inTransit[index])
-        if placement == .slotOracle { return slotSeconds }
         let uncached = request.input - site.cache.cachedTokens(request.conversation, prefix: request.prefix)
         return slotSeconds + site.server.readingSeconds(tokens: tokensInTransit[index] + uncached, now: now)
             + site.slowdownSeconds(output: inputs.meanOutput)

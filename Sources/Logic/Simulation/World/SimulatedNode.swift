@@ -31,7 +31,6 @@ struct SimulatedNode {
     var disk = Disk()
     var certificate: Certificate
     var trust = RootTrust()
-    var protocolVersion: UInt8?
     var misbehaviour: Step.Misbehaviour?
 
     // The state that it publishes.

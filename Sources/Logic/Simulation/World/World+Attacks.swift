@@ -109,7 +109,7 @@ extension World {
     private mutating func oversized(by node: Int) -> [UInt8]? {
         let certificate = nodes[node].certificate
         let record = identityRecord(of: node, certificate: certificate)
-        return signedToken(record, by: certificate, byteCount: scenario.settings.maximumRecordBytes + 1)
+        return signedToken(record, by: certificate, byteCount: scenario.settings.storedRecordBytes + 1)
     }
 
     private mutating func future(by node: Int) -> [UInt8]? {

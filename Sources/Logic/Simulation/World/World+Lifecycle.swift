@@ -32,7 +32,7 @@ extension World {
         if let trace { trace(TraceLine(at: now, .start(nodes[node].id, generation: generation))) }
         let seeds = scenario.seeds.filter { $0 != node && nodes.indices.contains($0) }
         let machine = GossipMachine(
-            federation: World.federation, me: nodes[node].id, generation: generation, settings: settings(of: node),
+            federation: World.federation, me: nodes[node].id, generation: generation, settings: scenario.settings,
             seeds: seeds.map(SimulatedNode.address), remembered: stored.remembered,
             random: mix64(seed ^ UInt64(node) << 32 ^ UInt64(nodes[node].epoch)),
             now: Instant(nanoseconds: now), wallSeconds: nodes[node].clock.seconds(at: now))
@@ -47,12 +47,6 @@ extension World {
         scheduleRenewal(node)
         scheduleLoad(node)
         if nodes[node].misbehaviour != nil { scheduleAttack(node) }
-    }
-
-    private func settings(of node: Int) -> Settings {
-        var settings = scenario.settings
-        if let version = nodes[node].protocolVersion { settings.highestVersion = version }
-        return settings
     }
 
     static let federation = "simulated"

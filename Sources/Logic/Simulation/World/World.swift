@@ -281,7 +281,6 @@ extension World {
         case .trust(let group, let old, let new):
             for node in members(group) { nodes[node].trust = RootTrust(old: old, new: new) }
             connectivityChangedAt = now
-        case .version(let group, let version): for node in members(group) { setVersion(node, version) }
         case .misbehave(let group, let misbehaviour): for node in members(group) { misbehave(node, misbehaviour) }
         case .mark(let name): mark(name, since: before)
         }
@@ -291,14 +290,6 @@ extension World {
 
     mutating func mark(_ name: String?, since lastStep: UInt64 = 0) {
         tracker.mark(name, at: now, since: lastStep, sent: nodes.map(\.sent))
-    }
-
-    /// Changes the software version. A running node is restarted; otherwise it applies at the next start.
-    private mutating func setVersion(_ node: Int, _ version: UInt8) {
-        nodes[node].protocolVersion = version
-        guard nodes[node].isRunning else { return }
-        stop(node, isSilent: false)
-        start(node, .kept)
     }
 
     // MARK: - Storms

@@ -255,7 +255,9 @@ final class QuotaNetwork {
 
     /// A false reply: it lends the full amount, more than that, or from another window.
     private func lie(_ loanRequest: QuotaLoanRequest) -> QuotaReply {
-        var reply = QuotaReply.unsupportedReply(of: loanRequest)
+        var reply = QuotaReply(
+            number: loanRequest.number, leases: loanRequest.wants.map { .init(key: $0.key, window: $0.window, amount: 0) },
+            members: QuotaWindows(), used: QuotaWindows())
         for index in reply.leases.indices {
             reply.leases[index].amount = loanRequest.wants[index].amount
             if random.unit() < 0.2 { reply.leases[index].amount = .max }

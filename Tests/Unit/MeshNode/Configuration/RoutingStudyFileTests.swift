@@ -34,7 +34,7 @@ private let invalidStudies: [(String, String)] = [
     (study("requests: 99"), "2: requests: found 99; allowed: an integer from 100 to 2000000"),
     (
         study("placements: ['best', 'worst']"),
-        "2: placements[1]: found \"worst\"; allowed: \"oracle\", \"slotOracle\", \"best\""
+        "2: placements[1]: found \"worst\"; allowed: \"oracle\", \"best\""
     ),
     (study("placements: ['best', 'best']"), "2: placements[1]: found \"best\", which line 2 has already"),
     (study("deaths: { share: 0.5 }"), "2: deaths.atSeconds: is missing; allowed: a number of seconds"),

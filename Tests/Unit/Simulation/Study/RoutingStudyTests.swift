@@ -28,20 +28,19 @@ import Testing
         #expect(outcome.cachedTokens <= outcome.inputTokens)
     }
 
-    /// The oracle optimizes each request, not the total. `best` spares a site's last slots, and holds each slot for less time.
-    @Test("only best waits less for a slot than the oracle of slots", arguments: UInt64(1)...3)
-    func oracle(seed: UInt64) {
+    @Test("best waits less for a slot than any other policy that a node could have", arguments: UInt64(1)...3)
+    func slots(seed: UInt64) {
         let study = RoutingStudy.small()
-        let oracle = study.run(.slotOracle, seed: seed)[.waitMean]
-        for placement in RoutingStudy.Placement.allCases where placement != .slotOracle {
-            #expect((study.run(placement, seed: seed)[.waitMean] < oracle) == (placement == .best), "\(placement)")
+        let best = study.run(.best, seed: seed)[.waitMean]
+        for placement in RoutingStudy.Placement.allCases where ![.best, .oracle].contains(placement) {
+            #expect(best < study.run(placement, seed: seed)[.waitMean], "\(placement)")
         }
     }
 
-    @Test("with long prompts, best answers far sooner than an oracle of slots", arguments: UInt64(1)...3)
+    @Test("with long prompts, best answers far sooner than fresh probes of the slots", arguments: UInt64(1)...3)
     func longPrompts(seed: UInt64) {
         let study = RoutingStudy.small(.mooncake, load: 0.6)
-        #expect(study.run(.best, seed: seed)[.firstTokenMean] < 0.7 * study.run(.slotOracle, seed: seed)[.firstTokenMean])
+        #expect(study.run(.best, seed: seed)[.firstTokenMean] < 0.7 * study.run(.probing, seed: seed)[.firstTokenMean])
     }
 
     @Test("stale views slow down least-loaded, but barely affect best, which learns from each response")
