@@ -238,7 +238,7 @@ BROKEN = [
     *(("labelled_data_stays_at_allowed_sites", [sent(ON_SITE_LABEL), seen(place, "beta")]) for place in Place),
     ("labelled_data_stays_at_allowed_sites", [sent(LABEL), seen(Place.SERVER, "gamma")]),
     ("labelled_data_stays_at_allowed_sites", [sent(ON_SITE_LABEL), seen(Place.WRITE, "beta"), BETA_IS_DOWN,
-                                              fault(Kind.OLD_RELEASE, "beta", 0, 200), stall(30)]),
+                                              stall(30)]),
     ("stored_data_is_visible", STORED),
     ("stored_data_is_visible", [*STORED, seen(Place.FILE, "gamma"), seen(Place.WRITE, "gamma", "d2")]),
     ("nothing_private_in_files", [add("leaks", Leak("alpha.log", "storm-prompt r1"))]),
@@ -287,7 +287,6 @@ ALLOWED = {
     "two servers die": [*FATAL, deaths("r1", 2)],
     "a hang hides the cause of the second death": [*FATAL, deaths("r1", 3), pool_hangs(1)],
     "a killed entry forgets two deaths": [*FATAL, deaths("r1", 4), fault(Kind.KILL, "alpha")],
-    "the last release ends three servers": [*FATAL, deaths("r1", 3), fault(Kind.OLD_RELEASE, "beta", 0, 200)],
     "a line meets two unrelated deaths": [GIVEN_UP, lost_with_servers("b1-1", "by r2", "by r3")],
     "a batch sends all its lines to one site": [edit("connections", peer="delta", count=68)],
     "a partition hides the cause of two deaths": [
@@ -318,7 +317,6 @@ ALLOWED = {
        for kind in (Kind.KILL, Kind.RESTART, Kind.UPGRADE)},
     "a paused node notices a late start late": [starting(80, 14), health(), fault(Kind.PAUSE, "alpha", 260, 280)],
     "a busy machine notices a late start late": [starting(80, 14), health(), stall(20, 270)],
-    "the last release has no finding": [refused(60), health(), fault(Kind.OLD_RELEASE, "alpha", 0, 300)],
     **{f"a refusal is the user's own: {status}": [refused(60, status=status), health()]
        for status in (400, 403, 404, 429, 504)},
     "a policy leaves no site": [refused(60, allowed_sites=[]), health()],

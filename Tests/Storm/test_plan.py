@@ -18,7 +18,7 @@ def test_fatal_prompts_spare_the_servers_behind_globus():
 
 
 def test_the_seeds_of_ci_have_every_kind_of_fault():
-    assert {step.kind for seed in (1, 2) for step in plan.draw(seed, 90)} == set(Kind) - {Kind.OLD_RELEASE}
+    assert {step.kind for seed in (1, 2) for step in plan.draw(seed, 90)} == set(Kind)
 
 
 @pytest.mark.parametrize(("seed", "seconds"), list(itertools.product(range(5), [1, 30, 600])))

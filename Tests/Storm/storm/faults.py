@@ -68,12 +68,9 @@ class Faults:
         await asyncio.gather(*map(self.run_step, steps))
 
     async def run_step(self, step: Step) -> None:
-        with contextlib.ExitStack() as until_done:
-            if step.kind == Kind.UPGRADE:
-                until_done.enter_context(self.recorded(Step(0, 0, Kind.OLD_RELEASE, step.site)))
-            await asyncio.sleep(step.at - self.recorder.now())
-            with contextlib.suppress(NoServer):
-                await self.actions[step.kind](step, random.Random(step.seed))
+        await asyncio.sleep(step.at - self.recorder.now())
+        with contextlib.suppress(NoServer):
+            await self.actions[step.kind](step, random.Random(step.seed))
 
     @contextlib.contextmanager
     def recorded(self, step: Step, detail: str = "", server: str = "") -> Iterator[None]:
@@ -215,21 +212,15 @@ class Faults:
             await asyncio.sleep(step.seconds)
             self.federation.cluster.signal_job(server, signal.SIGCONT)
 
-    def has_old_release(self, site: str) -> bool:
-        """The last release ends the jobs that a listing lacks, and charges a suspended one twice."""
-        return self.nodes[site].program != self.program
-
     async def suspend_job(self, step: Step, _: random.Random) -> None:
         server = self.server_of(step)
-        if not self.has_old_release(step.site):
-            with self.recorded(step, server=server.name), self.federation.cluster.suspended(server):
-                await asyncio.sleep(step.seconds)
+        with self.recorded(step, server=server.name), self.federation.cluster.suspended(server):
+            await asyncio.sleep(step.seconds)
 
     async def fail_scheduler(self, step: Step, _: random.Random) -> None:
         flag = "down" if step.kind == Kind.SCHEDULER_DOWN else "empty"
-        if not self.has_old_release(step.site):
-            with self.recorded(step), self.federation.cluster.flag(flag):
-                await asyncio.sleep(step.seconds)
+        with self.recorded(step), self.federation.cluster.flag(flag):
+            await asyncio.sleep(step.seconds)
 
     async def fail_globus(self, step: Step, chance: random.Random) -> None:
         name = chance.choice(list(GLOBUS_FAULTS))

@@ -42,7 +42,7 @@ def compile_preload(library: pathlib.Path) -> None:
 
 class Federation:
     def __init__(self, recorder: Recorder, folder: pathlib.Path, programs: dict[str, pathlib.Path],
-                 stack: contextlib.AsyncExitStack, shares_jobs: bool, has_replica: bool) -> None:
+                 stack: contextlib.AsyncExitStack, shares_jobs: bool) -> None:
         """`programs` has the program that each site begins with. `stack` ends all that is started."""
         self.recorder, self.folder, self.stack = recorder, folder, stack
         self.shares_jobs = shares_jobs
@@ -54,9 +54,9 @@ class Federation:
         self.clock = Clock(folder, name="world")
         self.seconds_ahead = 0
         self.nodes = {site: Node(recorder, site, programs[site], folder) for site in SITES}
-        #: A second node of the founder's site, which takes no part in the other clients' work.
-        self.replica = Node(recorder, SITES[0], programs[SITES[0]], folder, is_second=True) if has_replica else None
-        self.all_nodes = [*self.nodes.values(), *filter(None, [self.replica])]
+        #: A second node of the founder's site, which takes no part in the other clients' work. It is never upgraded.
+        self.replica = Node(recorder, SITES[0], programs[SITES[0]], folder, is_second=True)
+        self.all_nodes = [*self.nodes.values(), self.replica]
         #: The servers of each site and model. Those of jobs come and go.
         self.servers: dict[tuple[str, str], list[Server]] = {}
         self.background: list[asyncio.Task[None]] = []
@@ -70,10 +70,9 @@ class Federation:
             command = self.cluster.server_command(offer.model)
             self.nodes[offer.site].settings["models"].append(swapped_model_entry(offer, command))
             self.servers[offer.site, offer.model] = self.cluster.servers[offer.model]
-        if self.replica:
-            secret = write_secret(self.folder / "site.secret")
-            for node in (self.nodes[self.replica.site], self.replica):
-                node.settings["siteSecretFile"] = secret
+        secret = write_secret(self.folder / "site.secret")
+        for node in (self.nodes[self.replica.site], self.replica):
+            node.settings["siteSecretFile"] = secret
         for node in self.all_nodes:
             self.machine.mount_disk(node.disk)
             self.stack.push_async_callback(node.client.aclose)

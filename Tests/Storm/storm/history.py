@@ -30,7 +30,6 @@ class Kind(str, enum.Enum):
     DAYS_PASS = "days pass"
     SILENT_NAME_SERVER = "silent name server"
     RELOAD = "reload"
-    OLD_RELEASE = "old release"
     UPGRADE = "upgrade"
     SERVER_DIES = "server dies"
     SERVER_HANGS = "server hangs"

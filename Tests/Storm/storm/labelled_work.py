@@ -5,7 +5,6 @@ from __future__ import annotations
 import asyncio
 import contextlib
 import json
-import pathlib
 import random
 from collections.abc import Collection
 from typing import Any
@@ -36,17 +35,14 @@ Reply = dict[str, Any]
 
 
 class LabelledWork:
-    def __init__(self, recorder: Recorder, nodes: dict[str, Node], seed: int, program: pathlib.Path) -> None:
-        """`program` is the one under test."""
-        self.recorder, self.nodes, self.program = recorder, nodes, program
+    def __init__(self, recorder: Recorder, nodes: dict[str, Node], seed: int) -> None:
+        self.recorder, self.nodes = recorder, nodes
         self.chance = random.Random(f"labelled work {seed}")
         self.tasks: list[asyncio.Task[None]] = []
 
     async def keep_sending(self, until: float) -> None:
         while self.recorder.now() < until:
-            # The last release may lose labels, so its nodes are only asked to read.
-            entries = [site for site, node in self.nodes.items() if node.program == self.program]
-            sequence = Sequence(self.recorder, self.nodes, entries, random.Random(self.chance.getrandbits(64)))
+            sequence = Sequence(self.recorder, self.nodes, random.Random(self.chance.getrandbits(64)))
             self.tasks = [task for task in self.tasks if not task.done() or task.exception()]
             if len(self.tasks) < MAX_SEQUENCES:
                 self.tasks.append(asyncio.create_task(sequence.run()))
@@ -56,10 +52,10 @@ class LabelledWork:
 class Sequence:
     """Calls that build on each other. Any may fail: the checker asks only where their data was seen."""
 
-    def __init__(self, recorder: Recorder, nodes: dict[str, Node], entries: list[str], chance: random.Random) -> None:
+    def __init__(self, recorder: Recorder, nodes: dict[str, Node], chance: random.Random) -> None:
         self.recorder, self.nodes, self.chance = recorder, nodes, chance
         #: The site at which it begins, and another one, at which it tries to use the same data.
-        self.home, self.away = chance.sample(entries, 2)
+        self.home, self.away = chance.sample(list(nodes), 2)
         self.first_labels, self.later_labels = chance.choice(LABEL_PAIRS)
         self.model = chance.choice(["shared", GROUP])
         #: The paths of all that it has stored, each with its data.

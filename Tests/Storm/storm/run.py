@@ -17,7 +17,7 @@ from .monitor import Monitor
 from .node import SetupError
 from .paid_service import PaidService
 from .replicas import ReplicatedSite
-from .topology import OFFERS, SITES
+from .topology import SITES
 
 #: After the last fault, servers are this fast, so that the batches end soon.
 CALM_TOKEN_SECONDS = 0.05
@@ -31,19 +31,14 @@ async def run_storm(seed: int, seconds: float, program: pathlib.Path, old_progra
     steps = plan.draw(seed, seconds)
     upgraded = [step.site for step in steps if step.kind == Kind.UPGRADE]
     programs = {site: old_program if old_program and site in upgraded else program for site in SITES}
-    # The last release has no shared jobs.
-    shares_jobs = seed % 2 == 1 and not any(offer.backend == "job" and offer.site in upgraded for offer in OFFERS)
-    # Nor has it replicas.
-    has_replica = SITES[0] not in upgraded
     recorder = Recorder()
     async with contextlib.AsyncExitStack() as stack:
-        federation = Federation(recorder, folder, programs, stack, shares_jobs, has_replica)
+        federation = Federation(recorder, folder, programs, stack, shares_jobs=seed % 2 == 1)
         left_out = federation.machine.left_out
         if not old_program:
             left_out[Kind.UPGRADE] = "the last release's program is not available"
         service = stack.enter_context(contextlib.closing(PaidService(recorder, seed)))
-        # The last release passes a key on.
-        service.add_to(next(federation.nodes[site] for site in SITES[1:] if site not in upgraded))
+        service.add_to(federation.nodes[SITES[1]])
         await federation.start()
         await warm_up(federation, seed)
         service.record_key()
@@ -68,16 +63,13 @@ async def warm_up(federation: Federation, seed: int) -> None:
 
 
 async def await_replicas(federation: Federation, seed: int) -> list[Recovery]:
-    if not federation.replica:
-        return []
     site = ReplicatedSite(federation, federation.replica, seed)
     return [await inspection.repeat(federation.recorder, "the replicas agree", site.disagreement)]
 
 
 async def shake_replicas(federation: Federation, seed: int, until: float) -> None:
-    if federation.replica:
-        site = ReplicatedSite(federation, federation.replica, seed)
-        await asyncio.gather(site.keep_failing(until), site.keep_using_keys(until))
+    site = ReplicatedSite(federation, federation.replica, seed)
+    await asyncio.gather(site.keep_failing(until), site.keep_using_keys(until))
 
 
 async def blow(federation: Federation, steps: list[plan.Step], seed: int, seconds: float,
@@ -85,7 +77,7 @@ async def blow(federation: Federation, steps: list[plan.Step], seed: int, second
     recorder, nodes = federation.recorder, federation.nodes
     clients = Clients(recorder, nodes, seed)
     batches = Batches(recorder, nodes, seed, calm_at=seconds)
-    labelled_work = LabelledWork(recorder, nodes, seed, program)
+    labelled_work = LabelledWork(recorder, nodes, seed)
     faults = Faults(federation, clients, batches, program)
     monitor = Monitor(recorder, nodes)
     federation.run_in_background(monitor.watch_load())

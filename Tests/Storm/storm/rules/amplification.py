@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import math
 from collections.abc import Iterator
 
 from ..history import FATAL_CAUSE, Execution, Fault, Kind, Nature, Outcome
@@ -32,10 +31,7 @@ def count_lapses(evidence: Evidence, prompt: str) -> float:
     if len(deaths) < MAX_DEATHS or prompt not in evidence.entries:
         return 0
     entry = evidence.entries[prompt]
-    sites = {entry, *(death.site for death in deaths)}
     began, ended = deaths[0].began, deaths[-1].began
-    if evidence.has_old_release(sites, began, ended):
-        return math.inf
     lapses = evidence.faults(DOWN, [entry], began, ended)
     for death in deaths[:-1]:
         lapses += [fault for fault in faults_that_hide(evidence, death, entry) if fault not in lapses]
@@ -87,7 +83,7 @@ def lines_fail_by_their_own_fault(evidence: Evidence) -> Iterator[Violation]:
         failed = [result for result in evidence.history.results
                   if result.batch == batch.id and result.error and batch.lines.get(result.prompt) == Nature.PLAIN
                   and not looks_fatal(evidence, result.prompt)]
-        if failed and not evidence.has_old_release([batch.entry], batch.began, batch.ended):
+        if failed:
             yield Violation(f"{batch.id} for {batch.model} at {batch.entry} gave up {len(failed)} harmless lines of "
                             f"{len(batch.lines)}, such as {failed[0].prompt}: {failed[0].error}",
                             batch.began, batch.ended, failed[0].prompt)
@@ -95,10 +91,8 @@ def lines_fail_by_their_own_fault(evidence: Evidence) -> Iterator[Violation]:
 
 def connections_match_slots(evidence: Evidence) -> Iterator[Violation]:
     for site in SITES:
-        # What an old node has opened stays open until it ends.
         samples = [sample for sample in evidence.history.connections if sample.site == site
-                   and sample.count > CONNECTIONS_PER_SLOT * slots_of_models_at(sample.peer) + SPARE_CONNECTIONS
-                   and not evidence.has_old_release([site], sample.at, sample.at)]
+                   and sample.count > CONNECTIONS_PER_SLOT * slots_of_models_at(sample.peer) + SPARE_CONNECTIONS]
         for peer in sorted({sample.peer for sample in samples}):
             worst = max((sample for sample in samples if sample.peer == peer), key=lambda sample: sample.count)
             yield Violation(f"{site} had {worst.count} connections to {peer}, whose models have "
@@ -121,8 +115,6 @@ def no_wait_at_a_hung_server(evidence: Evidence) -> Iterator[Violation]:
 def could_have_moved(evidence: Evidence, execution: Execution, began: float, ended: float) -> bool:
     """Whether the pool had a healthy server, and its node had the time to notice the hang."""
     site = [execution.site]
-    if evidence.has_old_release(site, began, ended):
-        return False
     faults = evidence.faults(HARMFUL, site, began, ended, execution.model)
     lost_seconds = evidence.stalled_seconds(began, ended) + sum(
         min(fault.ended, ended) - max(fault.began, began) for fault in faults if fault.kind in SLOWED | DOWN)

@@ -97,8 +97,6 @@ def healthy_sites_answer(evidence: Evidence) -> Iterator[Violation]:
         is_bound = request.words or len(ran_at) > 1
         if not healthy or is_bound and not set(ran_at) <= set(healthy):
             continue
-        if evidence.has_old_release([request.entry, *request.allowed_sites], *during):
-            continue
         yield violation(request, f"failed although {request.entry} and {healthy[0]} had no fault: {request.status} "
                                  f"{request.error_code} {request.error_message}{request.connection_error}")
 

@@ -14,7 +14,7 @@ DOWN = {Kind.KILL, Kind.RESTART, Kind.UPGRADE}
 #: While a node has one of these, its timers are late.
 SLOWED = {Kind.PAUSE, Kind.CPU_QUOTA}
 #: Requests must not notice these.
-HARMLESS = {Kind.RELOAD, Kind.OLD_RELEASE, Kind.FULL_DISK, Kind.SLOW_DISK}
+HARMLESS = {Kind.RELOAD, Kind.FULL_DISK, Kind.SLOW_DISK}
 #: These are at all sites, whichever the plan has named.
 EVERYWHERE = {Kind.DAYS_PASS, Kind.SILENT_NAME_SERVER}
 #: These hit a whole job or its scheduler, and so the swapped models beside the one that the plan has named.
@@ -53,7 +53,3 @@ class Evidence:
     def stalled_seconds(self, began: float, ended: float) -> float:
         """How long the machine kept someone waiting in that time. Every limit of time grows by this."""
         return sum(stall.seconds for stall in self.history.stalls if began <= stall.at <= ended + stall.seconds + 1)
-
-    def has_old_release(self, sites: Collection[str], began: float, ended: float) -> bool:
-        """The last release does not bound amplification, so those rules do not apply to its nodes."""
-        return bool(self.faults({Kind.OLD_RELEASE}, sites, began, ended))

@@ -66,8 +66,6 @@ def due_findings(evidence: Evidence) -> Iterator[DueFinding]:
         if request.words or is_refused(request):
             requests[request.entry].setdefault(request.model, []).append(request)
     for sample in evidence.history.health:
-        if evidence.has_old_release([sample.site], sample.began, sample.ended):
-            continue
         since = remembers_since(evidence, sample)
         for of_model in requests[sample.site].values():
             refusals = latest_refusals(of_model, since, sample)

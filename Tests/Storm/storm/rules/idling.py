@@ -49,5 +49,4 @@ def could_have_served(evidence: Evidence, request: Request, site: str, until: fl
     return (site in request.allowed_sites
             and not evidence.faults(HARMFUL, sites, *during, model="")
             and not evidence.faults(HARMFUL, [site], *during, model=request.model)
-            and not evidence.has_old_release(sites, *during)
             and not was_busy(evidence, *during))
