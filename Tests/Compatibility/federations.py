@@ -12,13 +12,14 @@ from collections.abc import Iterator
 import httpx
 
 from testkit.certificates import Authority
+from testkit.clients.chat import bearer, chat_body
 from testkit.processes import free_port, wait_for
 from testkit.rigs.nodes import TOKENS, tell, write_configuration
 
 READY_SECONDS = 60
 STOP_SECONDS = 60  # Requests in flight have 30 s to end.
 KNOWN_SECONDS = 60
-ROLES = {role: {"Authorization": f"Bearer {token}"} for role, token in TOKENS.items()}
+ROLES = {role: bearer(token) for role, token in TOKENS.items()}
 
 
 class Member:
@@ -74,8 +75,7 @@ class Member:
         return self.client.post(path, headers=ROLES[role], **body)
 
     def chat(self, model: str, **fields: object) -> httpx.Response:
-        body = {"model": model, "messages": [{"role": "user", "content": "Hello."}], "max_tokens": 8, **fields}
-        return self.post("/v1/chat/completions", json=body)
+        return self.post("/v1/chat/completions", json=chat_body(model, max_tokens=8) | fields)
 
     def replicas(self) -> list[str]:
         """The other replicas that are not away."""

@@ -15,6 +15,7 @@ from cryptography import x509
 from cryptography.hazmat.primitives import hashes, serialization
 from federations import Member
 
+from testkit.clients.chat import chat_body
 from testkit.inference.stub import CHAT_MODEL, MEDIA_MODEL
 from testkit.rigs.harness import PROGRAM, ROOT, run
 
@@ -102,7 +103,7 @@ def backend(server: str, upstream: str = CHAT_MODEL) -> dict:
 
 
 def question(model: str, text: str = "Hello.", **fields: object) -> dict:
-    return {"model": model, "max_tokens": 8, "messages": [{"role": "user", "content": text}], **fields}
+    return chat_body(model, text, max_tokens=8) | fields
 
 
 @contextlib.contextmanager

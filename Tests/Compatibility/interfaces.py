@@ -201,7 +201,8 @@ def fields(place: str, schema: dict, document: dict, is_request: bool, path: str
 
 def choices(place: str, schema: dict) -> list[str]:
     """The words that a request may have there."""
-    return [f"{place} = {json.dumps(word)}" for word in schema.get("enum", [])]
+    inner = [line for part in schema.get("anyOf", []) for line in choices(place, part)]
+    return inner + [f"{place} = {json.dumps(word)}" for word in schema.get("enum", [])]
 
 
 # Metrics

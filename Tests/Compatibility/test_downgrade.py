@@ -3,6 +3,7 @@
 Each row of its table names the release that refuses a setting. Only the rows of the last release are tried.
 """
 
+import functools
 import json
 import pathlib
 import re
@@ -31,6 +32,7 @@ ROW = rf"^\| {re.escape(LAST_VERSION)} \| `(.+?)` \|[^`\n]*(?:`(.+?)`)?"
 ROWS = [Row(*row) for row in re.findall(ROW, SECTION, re.MULTILINE)]
 
 
+@functools.cache
 def listed_fields(program: pathlib.Path) -> list[dict]:
     return json.loads(interfaces.ask(program, "check", "--fields", "--json").stdout)
 
@@ -56,13 +58,16 @@ def test_the_listed_settings_are_refused_only_by_the_release(released: pathlib.P
         assert not refuses(PROGRAM, row, tmp_path / "node.json5"), row
 
 
-def test_every_new_setting_and_value_is_listed(released: pathlib.Path):
+def test_every_new_setting_and_value_is_listed(released: pathlib.Path, tmp_path: pathlib.Path):
     def rules(program: pathlib.Path) -> set[tuple[str, str]]:
         return {(entry["field"], part) for entry in listed_fields(program)
                 for part in ["", *VALUE_RULE.findall(" ".join([entry["allowed"], *entry["with"]]))]}
 
     listed = {row.field for row in ROWS}
-    changed = {field for field, _ in rules(PROGRAM) - rules(released)}
+    known = rules(released)
+    # The release may accept a field that it does not list.
+    changed = {field for field, _ in rules(PROGRAM) - known
+               if (field, "") in known or refuses(released, Row(field, ""), tmp_path / "node.json5")}
     # The row of a new section stands for its fields.
     missing = [field for field in changed if not any(re.match(rf"{re.escape(name)}($|[.[])", field) for name in listed)]
     assert not missing, f'add rows for {LAST_VERSION} to "Downgrade" in docs/operate/backup.md: {sorted(missing)}'

@@ -5,6 +5,7 @@ import pathlib
 
 from federations import federation, know_each_other, start_together
 
+from testkit.clients.chat import chat
 from testkit.inference.stub import CHAT_MODEL, Stub
 from testkit.rigs.harness import PROGRAM
 from testkit.stand_ins.issuer_stub import IssuerStub
@@ -21,9 +22,7 @@ def test_the_release_accepts_such_users_and_follows_a_successor(released: pathli
             start_together({old: released, new: PROGRAM})
             know_each_other([old, new], {"new": "named"})
             for model, subject, status in [("named", "1", 200), ("named", "2", 403), ("ended", "1", 200)]:
-                body = {"model": model, "messages": [{"role": "user", "content": "Hello."}]}
-                headers = {"Authorization": f"Bearer {issuer.token(sub=subject)}"}
-                answer = old.client.post("/v1/chat/completions", json=body, headers=headers)
+                answer = chat(str(old.client.base_url), issuer.token(sub=subject), model)
                 assert answer.status_code == status, answer.text
 
 
@@ -41,13 +40,11 @@ def test_the_release_admits_no_more_than_before(released: pathlib.Path, tmp_path
             start_together({old: released, new: PROGRAM})
             know_each_other([old, new], {"old": "open", "new": "new"})
 
-            def ask(model: str, address: str) -> int:
-                body = {"model": model, "messages": [{"role": "user", "content": "Hello."}]}
-                headers = {"Authorization": f"Bearer {issuer.token(sub=address, email=address)}"}
-                return new.client.post("/v1/chat/completions", json=body, headers=headers).status_code
+            def status(model: str, address: str) -> int:
+                return chat(str(new.client.base_url), issuer.token(sub=address, email=address), model).status_code
 
-            assert [ask("open", "bob@anl.example"), ask("anl", "bob@anl.example")] == [200, 403]
-            assert ask("open", "bob@elsewhere.example") == 403 and old.chat("new").is_success
+            assert [status("open", "bob@anl.example"), status("anl", "bob@anl.example")] == [200, 403]
+            assert status("open", "bob@elsewhere.example") == 403 and old.chat("new").is_success
             block = {"kind": "user", "subject": "bob@anl.example", "reason": "a test"}
             old.post("/mesh/blocks", "operator", json=block).raise_for_status()
-            assert ask("open", "bob@anl.example") == 403
+            assert status("open", "bob@anl.example") == 403

@@ -5,11 +5,11 @@ import os
 import signal
 import subprocess
 
-import httpx
 import pytest
 from cluster import SHARED_JOB, Cluster, job_model, tenant_model
 from federations import await_replicas, federation, know_each_other, start_together
 
+from testkit.clients.chat import chat
 from testkit.processes import free_port, wait_for
 from testkit.rigs.harness import PROGRAM, run
 from testkit.rigs.job_sites import SECONDS, Sites, model
@@ -29,12 +29,9 @@ def test_a_released_node_uses_an_attached_server(released, tmp_path):
         start(released, "serve", "--config", write_configuration(
             tmp_path, sites.authority.issue("entry", "old"), "tests", "entry", "old",
             [sites.gpu.settings["listen"]["mesh"]], listen=listen))
-
-        def ask():
-            return httpx.post(
-                f"http://{listen['api']}/v1/chat/completions", headers={"Authorization": f"Bearer {TOKENS['user']}"},
-                json={"model": "m", "messages": [{"role": "user", "content": "Hi."}]}).raise_for_status()
-        assert wait_for("it is answered", ask, SECONDS).json()["choices"][0]["message"]["content"] == "server Hi."
+        answer = wait_for("it is answered", lambda: chat(
+            f"http://{listen['api']}", TOKENS["user"], "m", "Hi.").raise_for_status(), SECONDS)
+        assert answer.json()["choices"][0]["message"]["content"] == "server Hi."
 
 
 def test_a_running_job_keeps_serving_across_an_upgrade(released, tmp_path):

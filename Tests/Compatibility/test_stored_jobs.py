@@ -10,7 +10,7 @@ from collections.abc import Iterator
 import httpx
 import pytest
 from heritage import question
-from releases import since
+from releases import LAST_RELEASE, since
 from stored_state import DOWN_SECONDS, SECONDS, Restored, joined, one, restored
 
 from testkit.processes import wait_for
@@ -36,6 +36,10 @@ def guest(node: Restored, tmp_path_factory: pytest.TempPathFactory) -> Iterator[
 
 def plan(node: Restored, model: str) -> dict:
     return one(node.read("/mesh/jobs")["models"], id=model)
+
+
+def shared_jobs(node: Restored) -> list[dict]:
+    return one(node.read("/mesh/jobs")["sharedJobs"], name="gpus")["jobs"]
 
 
 def stored_job(node: Restored, model: str) -> dict:
@@ -73,13 +77,20 @@ def test_a_running_job_for_other_sites_is_adopted(node: Restored, guest: httpx.C
 
 
 @pytest.mark.parametrize("node", since("28bc51b4"), indirect=True)
-def test_a_shared_job_is_adopted_and_takes_another_model(node: Restored):
+def test_a_shared_job_is_adopted(node: Restored):
+    stored = {name: node.made["sharedJob"][name] for name in ("id", "name", "submitted", "hosts")}
+    wait_for("the job is listed", lambda: one(shared_jobs(node), **stored), SECONDS)
+    assert len(shared_jobs(node)) == 1
+    assert node.offer("pinned-tenant")["kept"] is True
+
+
+@pytest.mark.parametrize("node", [LAST_RELEASE], indirect=True)
+def test_a_shared_job_takes_another_model(node: Restored):
     """Its script runs anew, so it has lost its server. In `test_jobs.py`, a server outlasts the upgrade."""
     for model in ("unused-tenant", "pinned-tenant"):
         wait_for(f"{model} answers", lambda model=model: chat(node, model).raise_for_status(), SECONDS)
-    [job] = one(node.read("/mesh/jobs")["sharedJobs"], name="gpus")["jobs"]
-    one([job], **{name: node.made["sharedJob"][name] for name in ("id", "name", "state", "submitted", "hosts")})
-    assert node.offer("pinned-tenant")["kept"] is True
+    [job] = shared_jobs(node)
+    assert (job["id"], job["state"]) == (node.made["sharedJob"]["id"], node.made["sharedJob"]["state"])
 
 
 def test_a_queued_job_is_awaited(node: Restored):

@@ -9,14 +9,14 @@ import shutil
 import time
 from collections.abc import Iterator
 
-import httpx
 import pytest
 from releases import HERE, since
 from stored_state import DOWN_SECONDS, extract
 from write_labs import labs_at_fixed_addresses
 
+from testkit.clients.chat import chat
 from testkit.processes import wait_for
-from testkit.rigs.lab import PORT, SECONDS, bearer, question
+from testkit.rigs.lab import PORT, SECONDS
 from testkit.rigs.labs import SharingLab
 from testkit.rigs.sites import DAY, Clock
 from testkit.rigs.year import REACH, Year, advised, answers, call
@@ -56,9 +56,8 @@ def year(request: pytest.FixtureRequest, tmp_path: pathlib.Path) -> Iterator[Sto
 def await_answer(lab: SharingLab, key: str) -> None:
     """On the lab's own machine, because the test's clock is not that of the API's certificate."""
     with lab.host.entered():
-        wait_for(f"{lab.name} takes the key", lambda: httpx.post(
-            f"http://127.0.0.1:{PORT}/v1/chat/completions", headers=bearer(key), json=question(lab.model),
-            timeout=SECONDS).raise_for_status(), SECONDS)
+        wait_for(f"{lab.name} takes the key", lambda: chat(
+            f"http://127.0.0.1:{PORT}", key, lab.model, max_tokens=4).raise_for_status(), SECONDS)
 
 
 def test_a_backup_is_restored_on_a_new_machine(year: StoredYear):

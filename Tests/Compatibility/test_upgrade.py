@@ -15,10 +15,10 @@ import pytest
 from federations import Member, await_replicas, federation, know_each_other, start_together
 from heritage import backend
 
+from testkit.clients.chat import bearer, chat_body
 from testkit.inference.stub import Stub
 from testkit.processes import wait_for
 from testkit.rigs.harness import PROGRAM
-from testkit.rigs.lab import bearer
 from testkit.rigs.nodes import TOKENS
 from testkit.rigs.replicas import write_secret
 
@@ -69,8 +69,7 @@ class Load:
 
     def ask(self, client: httpx.Client, kind: str) -> str | None:
         """What was wrong with the answer of the first node that gave one."""
-        body = {"model": MODEL, "max_tokens": 8, "messages": [{"role": "user", "content": "Hello."}],
-                "stream": kind != "plain", "stub_pause_seconds": PAUSE_SECONDS}
+        body = chat_body(MODEL, max_tokens=8, stream=kind != "plain", stub_pause_seconds=PAUSE_SECONDS)
         for address in self.addresses:
             was_away = self.away == address
             try:
