@@ -9,6 +9,8 @@ Release: 1
 Summary: Node of a federation of sites that run language models
 License: Apache-2.0
 Requires: ca-certificates
+# The converters of iconv, for tables that are not in UTF-8. RHEL has them in the first package, and SLES in the second.
+Requires: (glibc-gconv-extra or glibc-locale-base)
 Requires(pre): /usr/sbin/useradd
 
 %description

@@ -243,7 +243,7 @@ extension BatchesCapability {
     }
 
     /// The batch's input file on this node. A file stored on another node is copied, so that the batch does not depend on that node.
-    /// One in UTF-16 is copied to UTF-8.
+    /// One in UTF-16 or UTF-32 is copied to UTF-8.
     ///
     /// - Parameter owner: the user whose storage a copy counts against.
     private func input(
@@ -253,11 +253,15 @@ extension BatchesCapability {
             throw .invalidParameter(
                 "input_file_id", "\(id) was not uploaded with the purpose `batch`, so its lines were not validated")
         }
-        let utf16 = TextEncoding.utf16(ofStart: try await content(of: id, 0..<TextEncoding.utf16MarkBytes, call))
-        if id.storingNode == meshState.me, utf16 == nil { return ("\(id)", false) }
+        let start = try await content(of: id, 0..<TextDecoder.maxCharacterBytes, call)
+        // Requests begin with ASCII, which has a zero byte in all of these encodings but UTF-8.
+        let isUTF8 = !start.contains(0)
+        if id.storingNode == meshState.me, isUTF8 { return ("\(id)", false) }
+        // Files that 0.5 has accepted and stored may be in UTF-16 without a byte order mark.
+        let wide: TextEncoding = start.first == 0 ? .utf16BigEndian : .utf16LittleEndian
         let copy = StoredObjectID(.file, at: meshState.me)
         try await storeTemporaryFile(copy, for: owner, manager) { (file) throws(APIError) in
-            try await self.fetch(id, bytes: Int(bytes), in: utf16 ?? .utf8, to: file, manager, call)
+            try await self.fetch(id, bytes: Int(bytes), through: isUTF8 ? nil : TextDecoder(wide), to: file, manager, call)
         }
         return ("\(copy)", true)
     }
@@ -314,20 +318,26 @@ extension BatchesCapability {
         }
     }
 
+    /// - Parameter decoder: nil to copy the bytes as they are.
     private func fetch(
-        _ id: StoredObjectID, bytes: Int, in encoding: TextEncoding, to copy: StoredFile, _ manager: BatchManager,
+        _ id: StoredObjectID, bytes: Int, through decoder: TextDecoder?, to copy: StoredFile, _ manager: BatchManager,
         _ call: HTTPCall
     ) async throws(APIError) {
-        var decoder = TextDecoder(encoding)
         var offset = 0
         while offset < bytes {
-            let chunk = try await content(of: id, offset..<min(offset + Self.chunkBytes, bytes), call)
+            var chunk = try await content(of: id, offset..<min(offset + Self.chunkBytes, bytes), call)
             guard !chunk.isEmpty else {
                 throw APIError(502, type: "server_error", code: "keeper_failed", "\(id) is shorter than its recorded size")
             }
-            let text = await offLoop(.parsing(encoding == .utf8 ? 0 : chunk.count)) { decoder.decode(chunk) }
-            try await write(text, to: copy, manager, call)
             offset += chunk.count
+            if let decoder {
+                do throws(TextError) {
+                    chunk = try await offLoop(.loading) { [chunk, isLast = offset >= bytes] () throws(TextError) in
+                        try decoder.decode(chunk, isLast: isLast)
+                    }
+                } catch { throw APIError(400, code: "invalid_encoding", parameter: "input_file_id", error.description) }
+            }
+            try await write(chunk, to: copy, manager, call)
         }
     }
 }

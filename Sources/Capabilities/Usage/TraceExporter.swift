@@ -250,10 +250,7 @@ package struct TraceHeaders {
             self.fields = []
             return
         }
-        guard let text = SecretText.decode(try SecretFile.read(file)) else {
-            throw Self.invalid(file, "is neither UTF-8 nor UTF-16")
-        }
-        let lines = text.split(whereSeparator: \.isNewline)
+        let lines = try SecretFile.readText(file).split(whereSeparator: \.isNewline)
         guard lines.count <= Self.maxLines else { throw Self.invalid(file, "has more than \(Self.maxLines) lines") }
         var fields: [(name: String, value: String)] = []
         for (number, line) in lines.enumerated() {

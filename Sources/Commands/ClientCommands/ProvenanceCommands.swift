@@ -80,9 +80,10 @@ package enum VerifyCommand {
     }
 
     private static func read(_ file: String) throws(RecordFault) -> [UInt8] {
-        if file == "-" { return StandardInput.read(atMost: SignedRecord.fileBytes) }
         do throws(TrustError) {
-            return try PublicFile.read(file, maximumBytes: maxFileBytes)
+            guard file == "-" else { return Array(try PublicFile.readText(file, maximumBytes: maxFileBytes).utf8) }
+            let bytes = StandardInput.read(atMost: SignedRecord.fileBytes)
+            return Array(try TextDecoder.text(of: bytes, from: "standard input").utf8)
         } catch { throw .noRecord(error.message) }
     }
 

@@ -180,9 +180,12 @@ package enum SiteRootCommand {
 
 /// A file named on the command line, where `-` stands for standard input or output.
 enum FileArgument {
+    /// The file's text in UTF-8.
+    ///
     /// - Parameter maxInputBytes: the maximum to read from standard input.
     static func read(_ file: String, maxInputBytes: Int) throws(TrustError) -> [UInt8] {
-        file == "-" ? StandardInput.read(atMost: maxInputBytes) : try PublicFile.read(file)
+        guard file == "-" else { return Array(try PublicFile.readText(file).utf8) }
+        return Array(try TextDecoder.text(of: StandardInput.read(atMost: maxInputBytes), from: "standard input").utf8)
     }
 
     static func write(_ file: String, _ bytes: [UInt8]) throws(TrustError) {

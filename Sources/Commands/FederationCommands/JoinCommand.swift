@@ -1,3 +1,4 @@
+import Base
 import ClientCommands
 import CommandLine
 import Configuration
@@ -103,7 +104,8 @@ package enum JoinCommand {
                 exitCode: 2, message: "federation join: TOKEN is missing: \(CommandSpecification.invitation.summary)")
         }
         guard argument == "-" else { return argument }
-        return String(decoding: StandardInput.read(atMost: InviteToken.maximumCharacters * 2), as: UTF8.self)
+        let bytes = StandardInput.read(atMost: InviteToken.maximumCharacters * 2)
+        return try orFail(exitCode: 2) { try TextDecoder.text(of: bytes, from: "standard input") }
     }
 
     // MARK: Manual signing

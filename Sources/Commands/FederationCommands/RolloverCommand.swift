@@ -263,7 +263,7 @@ enum RootKeys {
     /// was given.
     static func newPassphrase(_ rollover: RootRollover, _ invocation: Invocation) throws(TrustError) -> [UInt8]? {
         if let secret = try PassphraseSource.supplied(invocation) {
-            return SecretText.decode(secret).map { Array($0.utf8) } ?? secret
+            return (try? SecretText.decode(secret)).map { Array($0.utf8) } ?? secret
         }
         let path = rollover.directory + "/root.key"
         guard access(path, F_OK) == 0 else { return try passphrase(invocation) }

@@ -34,8 +34,8 @@ struct Audience {
     private static func operatorName(_ change: NodeFileChange) -> String? {
         let operators = change.configuration.tokens.filter { $0.role == .operator }
         guard operators.count > 1 else { return operators.first?.name }
-        guard let bytes = try? SecretFile.read(change.folder.operatorTokenFile) else { return nil }
-        let digest = Digest.hex(Digest.sha256(Array(SecretText.token(in: bytes).utf8)))
+        guard let text = try? SecretFile.readText(change.folder.operatorTokenFile) else { return nil }
+        let digest = Digest.hex(Digest.sha256(Array(SecretText.token(in: text).utf8)))
         return operators.first { $0.sha256 == digest }?.name
     }
 

@@ -46,7 +46,7 @@ package enum EmulateGlobusCommand {
     /// Reads the configuration. Its secrets are fictitious, so the file's permissions are not checked.
     private static func read(_ path: String) throws(TransportError) -> [UInt8] {
         do {
-            return try PublicFile.read(path)
+            return Array(try PublicFile.readText(path).utf8)
         } catch { throw TransportError(.system, "\(path): \(error)") }
     }
 }

@@ -109,9 +109,11 @@ package struct ClientFile: Equatable, Sendable {
         return file
     }
 
-    /// Returns the file's text with the settings merged in.
-    package func merged(into text: [UInt8]) throws(SettingsError) -> [UInt8] {
-        switch format {
+    /// Returns the file's text with the settings merged in, in UTF-8.
+    package func merged(into bytes: [UInt8]) throws(SettingsError) -> [UInt8] {
+        let text: [UInt8]
+        do { text = try TextDecoder().decode(bytes, isLast: true) } catch { throw SettingsError(error) }
+        return switch format {
         case .json: try JSONSettings.merge(settings, into: text)
         case .toml: try TOMLSettings.merge(settings, into: text)
         case .yaml: try YAMLSettings.merge(settings, into: text)

@@ -10,7 +10,7 @@ struct ExistingSettings {
 
     init(_ path: String, isRead: Bool = true) {
         self.path = path
-        text = isRead ? (try? PublicFile.read(path)) ?? [] : []
+        text = isRead ? (try? Array(PublicFile.readText(path).utf8)) ?? [] : []
     }
 
     func json(_ keys: String...) -> JSON5Value? {
@@ -26,7 +26,7 @@ struct ExistingSettings {
     func line(_ key: String, in table: String? = nil) -> String? {
         var current: String?
         for line in String(decoding: text, as: UTF8.self).split(whereSeparator: \.isNewline) {
-            let words = line.prefix { $0 != "#" }.filter { !$0.isWhitespace && !"\"'\u{FEFF}".contains($0) }
+            let words = line.prefix { $0 != "#" }.filter { !$0.isWhitespace && !"\"'".contains($0) }
             if words.hasPrefix("[") { current = words.filter { !"[]".contains($0) } }
             if current == table, words.hasPrefix("\(key)=") || words.hasPrefix("\(key):") {
                 return String(words.dropFirst(key.count + 1))

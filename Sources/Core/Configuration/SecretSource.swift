@@ -19,13 +19,13 @@ package struct SecretSource: Sendable {
         let secret: String
         if let file {
             do {
-                secret = SecretText.token(in: try SecretFile.read(file))
+                secret = SecretText.token(in: try SecretFile.readText(file))
             } catch { throw ServiceError(.configuration, "\(error)") }
         } else if let environment {
             guard let value = getenv(environment) else {
                 throw ServiceError(.configuration, "the variable \(environment), which should hold a secret, is not set")
             }
-            secret = SecretText.token(in: Array(String(cString: value).utf8))
+            secret = SecretText.token(in: String(cString: value))
         } else {
             secret = ""
         }

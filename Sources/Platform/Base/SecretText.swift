@@ -1,26 +1,16 @@
 /// Decodes a key, token or passphrase from a file that may have been edited by hand.
 public enum SecretText {
-    /// Decodes UTF-8 or UTF-16 and strips the byte order mark and trailing newlines. Returns nil for any other encoding.
-    public static func decode(_ bytes: [UInt8]) -> String? {
-        let isBigEndian = bytes.starts(with: [0xFE, 0xFF]) || bytes.first == 0
-        let decoded: String?
-        if isBigEndian || bytes.starts(with: [0xFF, 0xFE]) || bytes.dropFirst().first == 0 {
-            let units = stride(from: 0, to: bytes.count - 1, by: 2).map { UInt16(bytes[$0]) | UInt16(bytes[$0 + 1]) << 8 }
-            decoded = String(validating: isBigEndian ? units.map(\.byteSwapped) : units, as: UTF16.self)
-        } else {
-            decoded = String(validating: bytes, as: UTF8.self)
-        }
-        guard var scalars = decoded?.unicodeScalars else { return nil }
-        if scalars.first == "\u{FEFF}" { scalars.removeFirst() }
+    /// The text without the line ends that follow it.
+    public static func decode(_ bytes: [UInt8]) throws(TextError) -> String {
+        var scalars = try TextDecoder.text(of: bytes).unicodeScalars
         while scalars.last == "\n" || scalars.last == "\r" { scalars.removeLast() }
         return String(scalars)
     }
 
     /// Extracts the key or token from a file or variable, stripping whitespace, comment lines, `export API_KEY=`, quotes and `Bearer`. Malformed
     /// input is returned for the caller to reject.
-    public static func token(in bytes: [UInt8]) -> String {
-        var lines = (decode(bytes) ?? String(decoding: bytes, as: UTF8.self)).split(whereSeparator: \.isNewline).map(trim)
-            .filter { !$0.isEmpty }
+    public static func token(in text: String) -> String {
+        var lines = text.split(whereSeparator: \.isNewline).map(trim).filter { !$0.isEmpty }
         if lines.count > 1 { lines.removeAll { $0.hasPrefix("#") } }
         guard lines.count == 1 else { return lines.joined(separator: "\n") }
         var token = assignedValue(in: lines[0]) ?? lines[0]
@@ -43,7 +33,8 @@ public enum SecretText {
     }
 
     private static func trim(_ text: Substring) -> Substring {
-        var rest = text.drop(while: \.isWhitespace)
+        // A variable that was filled from a file has that file's byte order mark.
+        var rest = text.drop { $0.isWhitespace || $0 == "\u{FEFF}" }
         while rest.last?.isWhitespace == true { rest.removeLast() }
         return rest
     }

@@ -31,6 +31,7 @@ class OpenAIServer(ThreadingHTTPServer):
         self.orders: list[dict] = []
         self.ranges: list[str | None] = []
         self.refusal: str | None = None
+        self.endpoint: str | None = None
         self.cut_after: int | None = None
         self.batch: dict = {
             "id": "batch_1", "object": "batch", "endpoint": "/v1/chat/completions", "status": "in_progress", "created_at": 1766083678,
@@ -54,7 +55,7 @@ class Handler(BaseHTTPRequestHandler):
             return self.answer(400, {"error": {"message": self.server.refusal}})
         if self.path == "/v1/files":
             self.server.forms.append(body)
-            return self.answer(200, {"id": "file-in", "object": "file"})
+            return self.answer(200, {"id": "file-in", "object": "file", "endpoint": self.server.endpoint})
         if self.path == "/v1/batches":
             self.server.orders.append(json.loads(body))
         else:
@@ -157,9 +158,10 @@ def test_submit_reads_standard_input(node: OpenAIServer):
     assert node.forms[0].count(ANSWERS) == 1
 
 
-def test_the_first_line_says_what_is_asked_for(node: OpenAIServer, tmp_path: pathlib.Path):
+def test_the_uploaded_file_says_what_is_asked_for(node: OpenAIServer, tmp_path: pathlib.Path):
     source = tmp_path / "in.jsonl"
     source.write_text('\n{"custom_id": "a", "method": "POST", "url": "/v1/embeddings", "body": {}}\n')
+    node.endpoint = "/v1/embeddings"
     batch(node, "submit", source)
     assert node.orders[0]["endpoint"] == "/v1/embeddings"
 

@@ -160,10 +160,14 @@ def test_bad_lines_are_told_by_number(client: openai.OpenAI, second: str, code: 
     assert refused.value.code == code and words in refused.value.message
 
 
-@pytest.mark.parametrize("encoding", ["utf-16", "utf-16-le", "utf-16-be"])
-def test_a_file_in_utf_16_is_checked_like_any(client: openai.OpenAI, encoding: str):
-    with pytest.raises(openai.BadRequestError, match="line 3: an earlier line has the custom_id"):
-        upload(client, "\r\n".join([line(0), line(1), line(1)]).encode(encoding))
+@pytest.mark.parametrize("encoding, words", [
+    ("utf-16", "line 3: an earlier line has the custom_id"),
+    ("utf-16-le", "line 1 has a zero byte, so it is not text in UTF-8: save the file as UTF-8$"),
+    ("cp1252", "line 2 is not UTF-8: save the file as UTF-8$")])
+def test_a_file_is_decoded_before_it_is_checked(client: openai.OpenAI, encoding: str, words: str):
+    accented = line(1).replace('"custom_id": "', '"custom_id": "é')
+    with pytest.raises(openai.BadRequestError, match=words):
+        upload(client, "\r\n".join([line(0), accented, accented]).encode(encoding))
 
 
 def test_limits(client: openai.OpenAI, batching: Mesh):

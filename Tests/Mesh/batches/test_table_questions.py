@@ -210,7 +210,7 @@ def test_several_files_are_matched_by_their_headings(node: LoneNode, tmp_path: p
         (tmp_path / name).write_bytes(content)
     *paths, other = (tmp_path / name for name in parts)
     options = ["--model", "m", "--prompt", "{title}|{abstract}|{year}"]
-    assert "b.csv: The file is not in UTF-8" in command(node, "submit", *paths, *options).stderr
+    assert "b.csv: line 2 is not UTF-8" in command(node, "submit", *paths, *options).stderr
     started = command(node, "submit", *paths, *options, "--encoding", "Windows-1250")
     batch = ended(node, started)
     assert [row[-2] for row in table_of(node, batch)[1:]] == ["Bees|Łódź|", "Ants|miła|2021", "Wasps||"]

@@ -54,7 +54,6 @@ def test_two_joined_exports_have_a_row_for_each_record(node, kind, encoding, lin
     created = create(node.client, content, "export.txt", prompt="{title}|{abstract}|{authors}|{year}|{doi}|{ZZ}")
     answers = [row[-2] for row in rows_of(result_of(node.client, created))[1:]]
     assert answers == ["Bees|On bees, and hives.|Doe, J; Roe, R|2020|10.1/b|", "Ants|||||late"] * 2
-    # Nodes of 0.3.0 must be able to read the batch.
     assert created.json()["mesh"]["table"]["format"] == "comma"
 
 
@@ -114,13 +113,6 @@ def test_refusals_name_the_cause(node, content, prompt, words):
 def test_exports_for_reading_are_named(node, content, words):
     assert words in preview(node, content, "t.txt")["error"]["message"]
     assert preview(node, content, "t.txt", format="lines")["rows"][0] == [content.partition("\n")[0]]
-
-
-@pytest.mark.parametrize("encoding", ["gbk", "big5", "shift_jis", "euc_kr"])
-def test_east_asian_encodings_are_refused_truly(node, encoding):
-    content = "id,text\n1,女\n2,時間不足\n3,週末利用希望\n4,女\n".encode(encoding)
-    message = create(node.client, content, prompt="{text}").json()["error"]["message"]
-    assert "Chinese, Japanese and Korean are read only in UTF-8" in message and "other parts" not in message
 
 
 @pytest.mark.parametrize("last", ["", "NL  - Ant J\n", "\nLink to the text: https://a.example\nhttps://b.example\n"])
@@ -228,29 +220,55 @@ def test_the_user_settles_what_a_text_is(node, content, table, answer):
 @pytest.mark.parametrize(
     ("text", "encoding"),
     [
-        ("Dobra obsługa", "Windows-1250"),
+        ("¿Qué año? £5", "Windows-1252"),
+        ("Čekao sam dugo", "Windows-1250"),
         ("Książka jest dobra", "ISO-8859-2"),
-        ("Děkuji vám", "Windows-1250"),
         ("Sağlık", "Windows-1254"),
+        ("Ačiū", "Windows-1257"),
         ("Исследование", "Windows-1251"),
+        ("Έρευνα", "Windows-1253"),
+        ("מחקר", "Windows-1255"),
+        ("بحث", "Windows-1256"),
         ("Müller", "MacRoman"),
+        ("时间不足", "GBK"),
+        ("時間不足", "Big5"),
+        ("週末の表 C:\\~", "Shift_JIS"),
+        ("시간 부족", "EUC-KR"),
     ],
 )
 def test_another_encoding_must_be_named(node, text, encoding):
-    content = f"id,text\n1,{text}\n".encode(encoding)
-    assert f"{encoding} (" in create(node.client, content, prompt="{text}").json()["error"]["message"]
-    assert preview(node, content, encoding=encoding.lower())["rows"] == [["1", text]]
+    content = f"id,text\r\n1,plain\r\n2,{text}\r\n".encode(encoding)
+    error = create(node.client, content, prompt="{text}").json()["error"]
+    assert error["message"].startswith('line 3 is not UTF-8: save the file as "CSV UTF-8", or name its encoding')
+    assert {"value": encoding, "text": f"2,{text}"} in error["question"]["choices"]
+    assert preview(node, content, encoding=encoding.lower())["encoding"] == encoding
+    created = create(node.client, content, prompt="{text}", encoding=encoding)
+    assert rows_of(result_of(node.client, created))[2][2] == text
 
 
-def test_the_examples_tell_encodings_apart(node):
-    [question] = preview(node, "id,text\n1,Łuk miła Żaba są\n".encode("cp1250"))["questions"]
-    assert len({choice["text"] for choice in question["choices"]}) == len(question["choices"])
+def test_a_wrong_name_can_be_taken_back(node):
+    question = preview(node, "id,text\n1,“so”\n", encoding="Windows-1252")["error"]["question"]
+    assert question["choices"][0] == {"value": "UTF-8", "text": "1,“so”"}
 
 
-@pytest.mark.parametrize("text", ["5 m³ mean±sd £5", "¿Qué año?", "Það er nýtt í dag", "così è", "cœur Sørensen põe"])
-def test_western_text_needs_no_option(node, text):
-    created = create(node.client, f"id,text\n1,{text}\n".encode("cp1252"), prompt="{text}")
-    assert rows_of(result_of(node.client, created))[1][2] == text
+@pytest.mark.parametrize("encoding", ["UTF-16LE", "UTF-16BE"])
+def test_utf16_without_a_mark_must_be_named(node, encoding):
+    content = "id,text\n1,é\n".encode(encoding)
+    assert {"value": encoding, "text": "id,text"} in preview(node, content)["error"]["question"]["choices"]
+    assert preview(node, content, encoding=encoding)["rows"] == [["1", "é"]]
+
+
+def test_a_byte_order_mark_settles_the_encoding(node):
+    assert preview(node, "id,text\n1,é\n".encode("utf-8-sig"), encoding="Windows-1252")["rows"] == [["1", "é"]]
+    error = preview(node, "id,text\n".encode("utf-8-sig") + b"1,\xe9\n")["error"]
+    assert error["message"] == 'line 2 is not UTF-8: save the file as "CSV UTF-8"' and "question" not in error
+
+
+def test_an_encoding_with_state_is_read_twice_and_in_pieces(node):
+    text = "時間不足" * 1000
+    content = (json.dumps({"text": text}, ensure_ascii=False) + "\n").encode("iso2022_jp") * 40
+    [column] = preview(node, content, "t.jsonl", encoding="ISO-2022-JP")["columns"]
+    assert column["bytes"] == 40 * len(text.encode())
 
 
 def test_a_script_gets_notes_and_advice(node, tmp_path):
@@ -258,7 +276,8 @@ def test_a_script_gets_notes_and_advice(node, tmp_path):
         return node.attempt("batch", "submit", tmp_path / "t.csv", "--model", "m", *options, token=TOKENS["user"])
 
     (tmp_path / "t.csv").write_bytes(b"\x1b[2J" + POLISH)
-    assert submit("--prompt", "{text}").returncode == 1
+    refused = submit("--prompt", "{text}")
+    assert refused.returncode == 1 and "line 4 is not UTF-8" in refused.stderr and "--encoding" in refused.stderr
     assert submit("--prompt", "{text}", "--encoding", "Windows-1250").stderr.splitlines() == [
         "meshnode: Read as a table with semicolons, in Windows-1250.",
         "meshnode: Headings, row 3: id | text",
@@ -281,7 +300,7 @@ def test_a_terminal_asks(node, tmp_path):
             timeout=SECONDS,
             check=True,
         )
-        assert "Windows-1250: miła".encode() in keyboard.read(4096)
+        assert "Windows-1250: 1;miła pani".encode() in keyboard.read(4096)
     assert any(body["messages"][0]["content"] == "Typed: miła pani" for body in node.server.generated)
 
 
@@ -293,10 +312,13 @@ def test_the_page_asks_and_says_what_it_took(browser, tmp_path):  # noqa: F811
         user.log_in(TOKENS["user"])
         user.open("#/batches", "Drop a file")
         user.drop(tmp_path / "t.csv")
-        user.sees("In which encoding", "Left out, row 1: Our study")
+        user.sees("line 4 is not UTF-8", "1;mi³a pani")
         assert not user.evaluate("Boolean(document.querySelector('textarea[name=prompt]'))")
+        user.choose("encoding", "Windows-1250")
+        user.sees("1;miła pani")
         user.picture(picture_path(tmp_path, "user-table-question.png"))
-        user.click("Windows-1250")
+        user.click("This line is right")
+        user.sees("Left out, row 1: Our study")
         user.type("textarea[name=prompt]", "Tried: {text}")
         user.click("Try 1 row")
         user.sees("Tried: miła pani")

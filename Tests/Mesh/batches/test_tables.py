@@ -94,7 +94,7 @@ def test_the_two_commands(node, tmp_path):
     assert ".csv" in command(node, "fetch", batch, "-o", tmp_path / "answers.xlsx").stderr
 
 
-@pytest.mark.parametrize("encoding", ["utf-8", "utf-8-sig", "utf-16", "utf-16-be", "cp1252"])
+@pytest.mark.parametrize("encoding", ["utf-8", "utf-8-sig", "utf-16", "utf-32"])
 @pytest.mark.parametrize("separator", [",", ";", "\t"])
 def test_separators_and_encodings(node, separator, encoding):
     content = csv_of(TABLE, delimiter=separator).encode(encoding)
@@ -214,9 +214,12 @@ def test_the_reader_agrees_with_pythons(node):
         ("a,b\n", {}, "empty_file", "no row"),
         ("", {}, "empty_file", "no rows"),
         ("a,b\n1,é\n".encode() + "2,é\n".encode("cp1252"), {}, "invalid_encoding", "line 3"),
-        ("a,b\n1,Исследование\n".encode("cp1251"), {}, "invalid_encoding", "CSV in UTF-8"),
-        ("a,b\n1,Müller\n".encode("mac_roman"), {}, "invalid_encoding", "CSV in UTF-8"),
-        ("a,b\n1,2\n".encode("utf-32"), {}, "unsupported_file", "CSV in UTF-8"),
+        ("a,b\r1,Müller\r".encode("mac_roman"), {}, "invalid_encoding", "line 2 is not UTF-8"),
+        ("a,b\n1,2\n".encode("utf-16-le"), {}, "invalid_encoding", "line 1 has a zero byte"),
+        ("a,b\n" + "1,2\n" * 40_000 + "3,\0", {}, "invalid_encoding", "line 40002 has a zero byte"),
+        (b"a,b\n1,\x81\n", {"encoding": "windows-1252"}, "invalid_encoding", "line 2 is not Windows-1252"),
+        (b"a,b\n1,\x81\n", {"encoding": "Windows-1252//IGNORE"}, "invalid_parameter", "Windows-1252//IGNORE"),
+        ("a,b\n1,2\n", {"encoding": "ANSI"}, "invalid_parameter", 'not "ANSI"'),
         (b"PK\3\4", {}, "unsupported_file", "on the node's page, or save the sheet as CSV"),
         (b"\xd0\xcf\x11\xe0", {}, "unsupported_file", "old .xls"),
         (b"%PDF-1.7", {}, "unsupported_file", "PDF"),
@@ -343,8 +346,8 @@ def test_what_is_finished_can_be_fetched_by_its_owner(tmp_path):
         assert not list(tmp_path.rglob("table.jsonl"))
 
 
-@pytest.mark.parametrize("encoding", ["utf-16", "utf-16-be"])
-def test_requests_in_utf16(node, tmp_path, encoding):
+@pytest.mark.parametrize("encoding", ["utf-16-le", "utf-16-be", "utf-32-le", "utf-32-be"])
+def test_requests_with_a_byte_order_mark(node, tmp_path, encoding):
     body = question("m", messages=[{"role": "user", "content": "é😀" * 200_000}])
     line = json.dumps(
         {
@@ -355,7 +358,7 @@ def test_requests_in_utf16(node, tmp_path, encoding):
         },
         ensure_ascii=False,
     )
-    (tmp_path / "in.jsonl").write_text(line + "\r\n", encoding)
+    (tmp_path / "in.jsonl").write_text(f"\ufeff{line}\r\n", encoding)
     batch = command(node, "submit", tmp_path / "in.jsonl").stdout.strip()
     assert command(node, "watch", batch).returncode == 0
     assert node.server.generated[-1]["padding"] == body["messages"]

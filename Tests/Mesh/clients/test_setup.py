@@ -122,6 +122,14 @@ def test_a_file_that_cannot_be_merged_is_left(setup: Setup, tmp_path: pathlib.Pa
     assert path.read_text() == text
 
 
+def test_a_file_that_is_not_text_is_left(setup: Setup, tmp_path: pathlib.Path):
+    content = "dark-mode: true\nuser: Müller\n".encode("cp1252")
+    (tmp_path / AIDER).write_bytes(content)
+    done = setup("aider")
+    assert done.returncode == 1 and "was not changed: line 2 is not UTF-8: save the file as UTF-8" in done.stderr
+    assert (tmp_path / AIDER).read_bytes() == content
+
+
 def test_a_link_stays_a_link(setup: Setup, tmp_path: pathlib.Path):
     target = put(tmp_path / "dotfiles/aider.yml", "dark-mode: true\n")
     (tmp_path / AIDER).symlink_to(target)

@@ -132,8 +132,9 @@ private func read(_ text: String) throws(JSON5Error) -> JSON5Document { try JSON
     }
 
     @Test(
-        "only UTF-8 is read",
-        arguments: [[0xFF], [0xC0, 0x80], [0xE2, 0x82], [0xED, 0xA0, 0x80], [0xF4, 0x90, 0x80, 0x80], [0x80]] as [[UInt8]])
+        "what is not text is refused with its position",
+        arguments: [[0], [0xFF], [0xC0, 0x80], [0xE2, 0x82], [0xED, 0xA0, 0x80], [0xF4, 0x90, 0x80, 0x80], [0x80]]
+            as [[UInt8]])
     func encoding(bytes: [UInt8]) {
         let error = #expect(throws: JSON5Error.self) {
             try JSON5Reader.read(Array("{\n a: '".utf8) + bytes + Array("'}".utf8))

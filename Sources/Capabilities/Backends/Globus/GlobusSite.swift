@@ -35,7 +35,7 @@ package final class GlobusSite: Sendable {
         self.log = log
         callbackURL = (compute.callbackURL ?? apiURL).withoutTrailingSlashes
         callbackCA = try compute.callbackCAFile.map { (path) throws(CommandFailure) in
-            try orFail { String(decoding: try PublicFile.read(path), as: UTF8.self) }
+            try orFail { try PublicFile.readText(path) }
         }
         inference = configuration.models.contains(where: \.isOffered) ? .inference.opened : .inference
         store = FunctionStore(stateDirectory: configuration.stateDirectory)

@@ -15,7 +15,10 @@ enum BearerToken {
 
     /// Extracts the token from a file's content or a program's output.
     static func trimmed(_ bytes: [UInt8], from source: String) throws(TokenFailure) -> String {
-        let token = SecretText.token(in: bytes)
+        let token: String
+        do { token = SecretText.token(in: try TextDecoder.text(of: bytes)) } catch {
+            throw TokenFailure("\(source) holds no token: \(error)")
+        }
         guard !token.isEmpty else { throw TokenFailure("\(source) holds no token: it is empty") }
         return try checked(token, from: source)
     }

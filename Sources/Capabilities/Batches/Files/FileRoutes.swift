@@ -283,7 +283,7 @@ extension BatchesCapability {
         var buffer: [UInt8] = []
         let line = Reservation(call.client.memory)
         while try await next(&reader, call, limit: limit) {
-            try await offLoop(.scanning(4 * form.heldBytes)) { () throws(APIError) in
+            try await offLoop(form.mayLoadConverter ? .loading : .scanning(4 * form.heldBytes)) { () throws(APIError) in
                 do throws(HTTPSyntaxError) {
                     while let event = try reader.next() {
                         if let chunk = try form.consume(event) { buffer += chunk }

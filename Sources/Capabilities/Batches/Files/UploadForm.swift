@@ -14,9 +14,10 @@ struct UploadForm {
     static let maxNameBytes = 255
 
     private var input: BatchInput
-    /// Nil until the file's first bytes, which wait in `start`, have shown its encoding.
-    private var decoder: TextDecoder?
+    private let decoder = TextDecoder()
+    /// The file's first bytes, which may show what it is if it is not text.
     private var start: [UInt8] = []
+    private var textError: TextError?
     private var fields: [String: [UInt8]] = [:]
     private var field: String?
     private(set) var name = ""
@@ -28,6 +29,9 @@ struct UploadForm {
 
     /// The size of the line that waits for its end.
     var heldBytes: Int { input.heldBytes }
+
+    /// Whether the next bytes may be those that make the decoder load a converter.
+    var mayLoadConverter: Bool { mayBeForBatches && fileBytes < TextDecoder.maxCharacterBytes }
 
     private func text(_ name: String) -> String? { fields[name].map { String(decoding: $0, as: UTF8.self) } }
     var purpose: String { text("purpose") ?? "" }
@@ -62,28 +66,28 @@ struct UploadForm {
             guard let field else { return nil }
             if field == "file" {
                 fileBytes += chunk.count
-                if mayBeForBatches { decoded(chunk).withUnsafeBytes { input.consume($0) } }
+                if mayBeForBatches { check(chunk, isLast: false) }
                 return chunk
             }
             fields[field]? += chunk
             guard fields[field]?.count ?? 0 <= Self.maxFieldBytes else {
                 throw HTTPSyntaxError(status: 400, reason: "a field of the form is too long")
             }
-        case .partEnd: field = nil
+        case .partEnd:
+            if field == "file", mayBeForBatches { check([], isLast: true) }
+            field = nil
         case .end: isComplete = true
         }
         return nil
     }
 
-    private mutating func decoded(_ chunk: [UInt8]) -> [UInt8] {
-        if let text = decoder?.decode(chunk) { return text }
-        let bytes = start + chunk
-        guard bytes.count >= TextEncoding.utf16MarkBytes else {
-            start = bytes
-            return []
-        }
-        decoder = TextDecoder(TextEncoding.utf16(ofStart: bytes) ?? .utf8)
-        return decoded(bytes)
+    private mutating func check(_ chunk: [UInt8], isLast: Bool) {
+        start += chunk.prefix(ForeignFormat.maxSignatureBytes - start.count)
+        guard textError == nil, !input.isAborted else { return }
+        do {
+            let text = try decoder.decode(chunk, isLast: isLast)
+            text.withUnsafeBytes { input.consume($0) }
+        } catch { textError = error }
     }
 
     /// Removes control characters from a file name and limits its length.
@@ -112,15 +116,21 @@ struct UploadForm {
         }
         guard purpose == "batch" else { return }
         input.finish()
-        guard let first = input.faults.first else { return }
-        let listed = input.faults.prefix(Self.maxReportedFaults).map { fault in
+        let faults = textError.map { [fault(for: $0)] } ?? input.faults
+        guard let first = faults.first else { return }
+        let listed = faults.prefix(Self.maxReportedFaults).map { fault in
             (fault.line.map { "line \($0): " } ?? "") + fault.message
         }
-        let more = input.faults.count - listed.count
+        let more = faults.count - listed.count
         let mistakes = listed + (more > 0 ? ["and \(more) lines more"] : [])
         var error = APIError(400, code: first.code, parameter: first.parameter ?? "file", mistakes.joined(separator: "; "))
         error.members = JSONWriter.object { $0.field("mistakes", mistakes) }
         throw error
+    }
+
+    private func fault(for error: TextError) -> BatchFault {
+        if let advice = ForeignFormat.advice(forStart: start) { return BatchFault("unsupported_file", advice) }
+        return BatchFault("invalid_encoding", error.description)
     }
 
     private static let maxReportedFaults = 10

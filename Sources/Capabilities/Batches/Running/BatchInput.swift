@@ -126,7 +126,7 @@ struct BatchInput {
     ) {
         var bytes = rawLine
         var from = start
-        if line == 1, bytes.starts(with: [0xEF, 0xBB, 0xBF]) {
+        if line == 1, bytes.starts(with: TextEncoding.utf8Mark) {
             bytes = UnsafeRawBufferPointer(rebasing: bytes[3...])
             from += 3
         }
@@ -287,10 +287,6 @@ struct BatchLine {
         let around = line[max(min(error.offset, line.count) - 1, 0)...]
         func begins(_ bytes: Slice<UnsafeRawBufferPointer>, _ words: String...) -> Bool {
             words.contains { bytes.starts(with: $0.utf8) }
-        }
-        // A byte order mark, or the zero byte that ASCII has in UTF-16.
-        if line.starts(with: [0xFF, 0xFE]) || line.starts(with: [0xFE, 0xFF]) || line.prefix(2).contains(0) {
-            return "this line seems to be in another encoding: save the file as UTF-8"
         }
         if begins(text, "```", "~~~") { return "this line is a Markdown fence: remove it" }
         if begins(text, "#", "//", "/*") || begins(rest, "#", "//", "/*") {

@@ -1,3 +1,4 @@
+import Base
 import OperatingSystem
 
 /// Writes a table with its answers, as CSV that Excel opens (RFC 4180, in UTF-8 with a byte order mark).

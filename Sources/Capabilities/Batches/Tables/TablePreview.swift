@@ -112,13 +112,14 @@ extension BatchesCapability {
                     + "`notes` say how the file was read. "
                     + "Each of `questions` is a guess: set its `field` in `table` to the `value` of a choice. "
                     + "A batch cannot start until you answer the questions that are `required`. "
+                    + "The error `invalid_encoding` may have such a `question` too. "
                     + "With `table.model`, `plan` counts the rows that the prompt would ask, and lists some of their row numbers. "
                     + "`input_file_id` may be the id of a table's batch.",
                 body: .init(
                     schema: ["input_file_id": .text, "table": .optional(.object(Schema.tablePreview))],
                     example: #"{"input_file_id":"file-…"}"#),
                 response: [
-                    "format": .enumeration(TableFormat.self), "encoding": .enumeration(TextEncoding.self),
+                    "format": .enumeration(TableFormat.self), "encoding": .encoding,
                     "header_row": .integer, "row_count": .integer, "columns": [Schema.previewColumn],
                     "rows": [[.text]], "quotes": .enumeration(QuoteStyle.self), "data_row": .integer, "notes": [.text],
                     "questions": [Schema.readingQuestion], "file_count": .integer, "plan": .optional(Schema.rowPlan),
@@ -199,24 +200,26 @@ extension BatchesCapability {
         let json = await offLoop(.parsing(Self.chunkBytes)) {
             JSONWriter.object { root in
                 root.field("format", reading.layout.format.rawValue)
-                root.field("encoding", reading.encoding.rawValue)
+                root.field("encoding", reading.encoding.name)
                 root.field("header_row", reading.layout.headerRow)
                 root.field("data_row", reading.layout.dataRow)
                 root.field("quotes", reading.layout.quotes.rawValue)
                 root.field("file_count", reading.fileCount)
                 root.field("notes", reading.notes)
-                root.objects("questions", reading.questions) { Self.write($1, to: &$0) }
+                root.objects("questions", reading.questions) { $1.write(to: &$0) }
                 preview.write(to: &root)
             }
         }
         await call.json(json)
     }
+}
 
-    private static func write(_ question: ReadingQuestion, to object: inout JSONWriter) {
-        object.field("field", question.field)
-        object.field("text", question.text)
-        object.field("required", question.isRequired)
-        object.objects("choices", question.choices) {
+extension ReadingQuestion {
+    func write(to object: inout JSONWriter) {
+        object.field("field", field)
+        object.field("text", text)
+        object.field("required", isRequired)
+        object.objects("choices", choices) {
             $0.field("value", $1.value)
             $0.field("text", $1.text)
         }

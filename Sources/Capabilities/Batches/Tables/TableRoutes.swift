@@ -235,9 +235,12 @@ extension BatchesCapability {
 }
 
 extension Schema {
+    /// Any name that `iconv` knows is allowed.
+    static let encoding = Schema.either([.word(TextEncoding.common.map(\.name)), .text])
+
     static let tableLayout: [(String, Schema)] = [
         ("format", .optional(.enumeration(TableFormat.self))), ("header_row", .optional(.integer)),
-        ("data_row", .optional(.integer)), ("encoding", .optional(.enumeration(TextEncoding.self))),
+        ("data_row", .optional(.integer)), ("encoding", .optional(.encoding)),
         ("quotes", .optional(.enumeration(QuoteStyle.self))),
         ("repeated_headings", .optional(.enumeration(RepeatedHeadingsRule.self))), ("more_file_ids", .optional([.text])),
     ]

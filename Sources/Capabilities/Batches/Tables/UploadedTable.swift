@@ -87,7 +87,9 @@ final class UploadedTable: TableSource {
 
     private func about(_ name: String, _ error: APIError) -> APIError {
         guard hasSeveralParts, error.status == 400 else { return error }
-        return APIError(400, code: error.code, parameter: "table", about(name, error.message))
+        var named = APIError(400, code: error.code, parameter: "table", about(name, error.message))
+        named.members = error.members
+        return named
     }
 
     /// What the files and the options leave open. An answer applies to all files.

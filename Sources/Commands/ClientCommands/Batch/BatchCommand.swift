@@ -12,7 +12,7 @@ package enum BatchCommand {
 
     private struct File: Decodable {
         var id: String
-        /// Older nodes do not say it.
+        /// Nil for a table.
         var endpoint: String?
     }
 
@@ -40,7 +40,7 @@ package enum BatchCommand {
             files.append(try decode(File.self, uploaded))
         }
         let file = files[0]
-        let endpoint = invocation.text(.batchEndpoint) ?? file.endpoint ?? uploads[0].url ?? "/v1/chat/completions"
+        let endpoint = invocation.text(.batchEndpoint) ?? file.endpoint ?? "/v1/chat/completions"
         var request = WireValue.members([
             "input_file_id": .string(file.id), "endpoint": .string(endpoint), "completion_window": .string("24h"),
         ])

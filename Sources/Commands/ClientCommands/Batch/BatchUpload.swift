@@ -16,7 +16,6 @@ final class BatchUpload: WebBodySource {
         var sentBytes = 0
         var progressShownAt = ContinuousClock.now
         var failure: String?
-        var firstLine = FirstLine()
     }
 
     private let descriptor: Int32
@@ -55,13 +54,6 @@ final class BatchUpload: WebBodySource {
     /// The read error that stopped the upload, if any.
     var failure: String? { state.withLock { $0.failure } }
 
-    /// The `url` field of the first line, or nil if it has none. Available once the file has been sent.
-    var url: String? {
-        struct Line: Decodable { var url: String }
-        let line = state.withLock { $0.firstLine.bytes }
-        return JSONCoding.decode(Line.self, line)?.url
-    }
-
     func read(into buffer: UnsafeMutableRawBufferPointer) -> Int? {
         state.withLock { state in
             let count = Self.fill(buffer, &state, descriptor)
@@ -78,7 +70,6 @@ final class BatchUpload: WebBodySource {
             let count = Glibc.read(descriptor, buffer.baseAddress, min(buffer.count, state.remainingBytes ?? .max))
             if count > 0 {
                 state.remainingBytes = state.remainingBytes.map { $0 - count }
-                state.firstLine.take(UnsafeRawBufferPointer(rebasing: buffer[..<count]))
                 return count
             }
             if count < 0, errno == EINTR { continue }
@@ -122,26 +113,6 @@ final class BatchUpload: WebBodySource {
             }
             clearProgress()
             Output.note("still waiting for the node to accept the file; if its disk is full, it waits up to 5 min for room")
-        }
-    }
-}
-
-/// Captures the first non-empty line of a file as it is streamed.
-private struct FirstLine {
-    private(set) var bytes: [UInt8] = []
-    private var isComplete = false
-
-    /// Maximum length of the line, in bytes. A longer line is not parsed.
-    private static let maximumLineBytes = 2 << 20
-
-    mutating func take(_ chunk: UnsafeRawBufferPointer) {
-        guard !isComplete else { return }
-        for byte in chunk {
-            // Skip leading whitespace, empty lines and a byte order mark.
-            if bytes.isEmpty, byte <= 32 || [0xEF, 0xBB, 0xBF].contains(byte) { continue }
-            isComplete = byte == 10 || bytes.count >= Self.maximumLineBytes
-            if isComplete { return }
-            bytes.append(byte)
         }
     }
 }

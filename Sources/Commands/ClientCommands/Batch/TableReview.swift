@@ -8,23 +8,21 @@ import Transport
 /// Says how a node reads an uploaded table and, in a terminal, asks what the file does not settle.
 struct TableReview {
     private struct Preview: Decodable {
-        /// Nodes of 0.3.0 have neither.
-        var notes: [String]?
-        var questions: [Question]?
-        /// Nodes before 0.5.0 have neither.
+        var notes: [String]
+        var questions: [Question]
         var plan: Plan?
-        var fileCount: Int?
 
-        enum CodingKeys: String, CodingKey {
-            case notes, questions, plan
-            case fileCount = "file_count"
-        }
+        var allNotes: [String] { notes + (plan?.notes ?? []) }
     }
 
     private struct Plan: Decodable { var notes: [String] }
 
-    /// The members of `table` that nodes before 0.5.0 ignore. They would then ask the wrong rows.
-    private static let newerFields = ["where", "more_file_ids", "repeated_headings"]
+    /// The error for a file whose encoding must be named.
+    private struct Refusal: Decodable {
+        struct Details: Decodable { var question: Question }
+
+        var error: Details
+    }
 
     private struct Question: Decodable {
         struct Choice: Decodable {
@@ -46,23 +44,22 @@ struct TableReview {
 
     /// Returns the member `table` of a request, with the user's answers.
     func settle(_ table: WireValue) throws(CommandFailure) -> WireValue {
-        guard let preview = try preview(table) else { return table }
-        if preview.fileCount == nil, let field = Self.newerFields.first(where: { table[$0] != nil }) {
-            throw tooOld(for: field)
+        let response = try requestPreview(table)
+        let canAsk = isatty(0) == 1 && isatty(2) == 1
+        let isOpen = { (question: Question) in
+            question.option != nil && table[question.field] == nil && !question.choices.isEmpty
         }
-        guard let notes = preview.notes else {
-            guard let field = ["encoding", "quotes", "data_row"].first(where: { table[$0] != nil }) else { return table }
-            throw tooOld(for: field)
+        if canAsk, let question = JSONCoding.decode(Refusal.self, response.body)?.error.question, isOpen(question) {
+            return try settle(table.with(question.field, .string(try ask(question))))
         }
-        let questions = (preview.questions ?? []).filter {
-            $0.option != nil && table[$0.field] == nil && !$0.choices.isEmpty
-        }
-        if let question = questions.first, isatty(0) == 1, isatty(2) == 1 {
+        let preview = try preview(in: response)
+        let questions = preview.questions.filter(isOpen)
+        if canAsk, let question = questions.first {
             return try settle(table.with(question.field, .string(try ask(question))))
         }
         // The node refuses the batch, and says why.
         if questions.contains(where: \.required) { return table }
-        for note in notes + (preview.plan?.notes ?? []) { show(note) }
+        for note in preview.allNotes { show(note) }
         for question in questions {
             show("\(question.text) The first was taken:")
             for choice in question.choices { show("  \(question.option?.name ?? "") \(choice.value): \(choice.text)") }
@@ -72,31 +69,12 @@ struct TableReview {
 
     /// Says which rows of an earlier batch a new question asks.
     func describeQuestion(_ table: WireValue) throws(CommandFailure) {
-        let response = try requestPreview(table)
-        if response.status == 200, let preview = JSONCoding.decode(Preview.self, response.body) {
-            for note in (preview.notes ?? []) + (preview.plan?.notes ?? []) { show(note) }
-            return
-        }
-        // Nodes before 0.5.0 take the batch for a file.
-        guard response.status == 404, ErrorBody.message(response.body)?.hasPrefix("no file has the id") == true else {
-            throw CommandFailure(exitCode: 1, message: client.explain(response))
-        }
-        guard table["where"] == nil else { throw tooOld(for: "where") }
-        show("\(client.node) is too old to keep the earlier answers in the new table")
+        for note in try preview(in: try requestPreview(table)).allNotes { show(note) }
     }
 
-    private func tooOld(for field: String) -> CommandFailure {
-        CommandFailure(exitCode: 1, message: "\(client.node) is too old for `\(field)`: use a newer node")
-    }
-
-    /// Returns nil if the node refuses the file. One of 0.3.0 may still read it with the prompt's help.
-    private func preview(_ table: WireValue) throws(CommandFailure) -> Preview? {
-        let response = try requestPreview(table)
-        if response.status == 200 { return JSONCoding.decode(Preview.self, response.body) }
-        guard response.status == 400, Self.newerFields.allSatisfy({ table[$0] == nil }) else {
-            throw CommandFailure(exitCode: 1, message: client.explain(response))
-        }
-        return nil
+    private func preview(in response: WebResponse) throws(CommandFailure) -> Preview {
+        guard response.status == 200 else { throw CommandFailure(exitCode: 1, message: client.explain(response)) }
+        return try decode(Preview.self, response.body)
     }
 
     private func requestPreview(_ table: WireValue) throws(CommandFailure) -> WebResponse {

@@ -54,8 +54,7 @@ package struct JoinFolder {
     /// The first operator token, stored in a file that only its owner can read. The configuration holds its digest.
     package func operatorToken() throws(TrustError) -> String {
         if access(operatorTokenFile, F_OK) == 0 {
-            let text = String(decoding: try SecretFile.read(operatorTokenFile), as: UTF8.self)
-            let token = text.filter { !$0.isWhitespace }
+            let token = try SecretFile.readText(operatorTokenFile).filter { !$0.isWhitespace }
             if token.utf8.count >= 32 { return token }
         }
         let token = Random.token()

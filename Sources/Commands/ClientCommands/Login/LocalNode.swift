@@ -105,7 +105,7 @@ package struct LocalNode: Sendable {
 
     /// The operator's token, and the URL to send it to.
     package var operatorCredential: (node: String, CallerCredential)? {
-        guard let bytes = try? SecretFile.read(folder.operatorTokenFile) else { return nil }
-        return credential(SecretText.token(in: bytes))
+        guard let text = try? SecretFile.readText(folder.operatorTokenFile) else { return nil }
+        return credential(SecretText.token(in: text))
     }
 }

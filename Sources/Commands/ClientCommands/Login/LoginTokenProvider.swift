@@ -198,7 +198,7 @@ package struct CallerCredential: Sendable {
             }
             if let local = localOperatorCredential(for: node) { return local }
             if let node, let key = Environment.value(ClientKey.variable) {
-                return (node, CallerCredential(token: SecretText.token(in: Array(key.utf8)), source: .explicit))
+                return (node, CallerCredential(token: SecretText.token(in: key), source: .explicit))
             }
             throw CommandFailure(
                 exitCode: 2,
@@ -214,9 +214,9 @@ package struct CallerCredential: Sendable {
     /// The token of `--token-file` or MESHNODE_TOKEN.
     package static func explicitToken(_ invocation: Invocation) throws(CommandFailure) -> String? {
         guard let file = invocation.text(.tokenFile) else {
-            return Environment.value("MESHNODE_TOKEN").map { SecretText.token(in: Array($0.utf8)) }
+            return Environment.value("MESHNODE_TOKEN").map(SecretText.token)
         }
-        return try orFail { SecretText.token(in: try SecretFile.read(file)) }
+        return try orFail { SecretText.token(in: try SecretFile.readText(file)) }
     }
 
     /// Finds the operator token of a node set up on this machine, preferring a registration authority. The token is sent only to that node's own

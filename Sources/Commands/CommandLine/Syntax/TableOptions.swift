@@ -1,3 +1,5 @@
+import Base
+
 /// The options with which `batch submit` takes a table.
 extension OptionSpecification {
     package static let tableModel = OptionSpecification(
@@ -23,11 +25,9 @@ extension OptionSpecification {
         name: "--data-row", value: .integer(1...200), placeholder: "N",
         summary: "the first row with data (default: detected)")
     static let tableEncoding = OptionSpecification(
-        name: "--encoding", value: .text, placeholder: "NAME", summary: "the file's encoding (default: detected)",
-        uncheckedChoices: [
-            "UTF-8", "UTF-16LE", "UTF-16BE", "Windows-1250", "Windows-1251", "Windows-1252", "Windows-1253", "Windows-1254",
-            "Windows-1257", "ISO-8859-2", "MacRoman",
-        ])
+        name: "--encoding", value: .text, placeholder: "NAME",
+        summary: "the encoding of a file that is not UTF-8 and has no byte order mark; any name of `iconv -l` works too",
+        uncheckedChoices: TextEncoding.common.map(\.name))
     static let tableQuotes = OptionSpecification(
         name: "--quotes", value: .choice(["doubled", "backslash", "text"]), placeholder: "STYLE",
         summary: "how a quote within a cell is written (default: detected)")

@@ -9,6 +9,8 @@ package enum PassphraseSource {
     package static func supplied(_ invocation: Invocation) throws(TrustError) -> [UInt8]? {
         if let file = invocation.text(.passphraseFile) {
             var bytes = try SecretFile.read(file)
+            // In UTF-16 and UTF-32, a line end has zero bytes too. `SecretText.decode` removes it whole.
+            if bytes.contains(0) { return bytes }
             while let last = bytes.last, last == 10 || last == 13 { bytes.removeLast() }
             return bytes
         }
@@ -42,7 +44,8 @@ package enum PassphraseSource {
         func refusal(_ problem: String) -> TrustError {
             TrustError(.wrongPassphrase, "the passphrase in \(source) \(problem)")
         }
-        guard let text = SecretText.decode(bytes) else { throw refusal("is not UTF-8, perhaps Latin-1: save it as UTF-8") }
+        let text: String
+        do { text = try SecretText.decode(bytes) } catch { throw refusal("is perhaps in Latin-1 or UTF-16: \(error)") }
         if text.contains(where: \.isNewline) { throw refusal("has several lines: keep one") }
         if text.first?.isWhitespace == true || text.last?.isWhitespace == true {
             throw refusal("begins or ends with a space: remove it")

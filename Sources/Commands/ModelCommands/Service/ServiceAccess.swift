@@ -88,7 +88,8 @@ struct ServiceAccess: Sendable {
         let bytes =
             isTyped
             ? try orFail({ try PassphraseSource.prompt("the service's key: ", maxBytes: maxKeyBytes) }) : try read(path)
-        let key = SecretText.token(in: bytes)
+        let text = try orFail(exitCode: 2) { try TextDecoder.text(of: bytes, from: "add: \(Quoting.excerpt(path))") }
+        let key = SecretText.token(in: text)
         guard bytes.count <= maxKeyBytes, !key.isEmpty, Names.isVisible(key) else {
             let problem = key.isEmpty ? "is empty" : "holds more than a key"
             throw invalid(

@@ -102,8 +102,7 @@ struct ModelHub {
 
     private static let token: String? = {
         let file = Environment.value("HF_TOKEN_PATH") ?? "\(HubCache.home)/token"
-        let bytes = Environment.value(tokenVariable).map { Array($0.utf8) } ?? (try? PublicFile.read(file)) ?? []
-        let token = SecretText.token(in: bytes)
+        let token = SecretText.token(in: Environment.value(tokenVariable) ?? (try? PublicFile.readText(file)) ?? "")
         return !token.isEmpty && Names.isVisible(token) ? token : nil
     }()
 }
@@ -135,7 +134,7 @@ enum HubCache {
 
     static func files(of repository: String, revision: String?) -> ModelFiles? {
         let model = "\(folder)/\(folderPrefix)\(repository.replacing("/", with: "--"))"
-        let reference = (try? PublicFile.read("\(model)/refs/\(revision ?? "main")")).map(SecretText.token)
+        let reference = (try? PublicFile.readText("\(model)/refs/\(revision ?? "main")")).map(SecretText.token)
         guard let commit = reference ?? revision, isCommit(commit) else { return nil }
         var files = try? ModelFiles(folder: "\(model)/snapshots/\(commit)")
         files?.commit = commit

@@ -107,12 +107,11 @@ extension TracedRequest {
 
     /// Reads a CSV file with the columns of Azure's traces: a time such as `2023-11-16 18:15:46.68`, input tokens and output tokens.
     static func load(path: String) throws(CommandFailure) -> [TracedRequest] {
-        let bytes = try orFail(exitCode: 2) { try PublicFile.read(path, maximumBytes: maxFileBytes) }
+        let text = try orFail(exitCode: 2) { try PublicFile.readText(path, maximumBytes: maxFileBytes) }
         var requests: [TracedRequest] = []
-        let lines = String(decoding: bytes, as: UTF8.self).split(
-            omittingEmptySubsequences: false, whereSeparator: \.isNewline)
+        let lines = text.split(omittingEmptySubsequences: false, whereSeparator: \.isNewline)
         for (index, line) in lines.enumerated() where !line.allSatisfy(\.isWhitespace) {
-            let cells = line.split(separator: ",").map { String($0.filter { $0 != "\"" && $0 != "\u{feff}" }) }
+            let cells = line.split(separator: ",").map { String($0.filter { $0 != "\"" }) }
             let numbers = cells.dropFirst().compactMap { UInt32($0.filter { $0 != " " }) }
             if numbers.count == 2, let at = Timestamp.milliseconds(cells[0]) ?? Timestamp.milliseconds(cells[0] + "Z") {
                 requests.append(

@@ -294,7 +294,7 @@ extension ClientKey {
         let (node, credential) = try CallerCredential.find(invocation)
         let usual = try NodeClient(node: node, credential: credential)
         guard try CallerCredential.explicitToken(invocation) == nil,
-            let key = Environment.value(Self.variable).map({ SecretText.token(in: Array($0.utf8)) }), key != credential.token
+            let key = Environment.value(Self.variable).map(SecretText.token), key != credential.token
         else { return usual }
         // A shared node keeps its keys when a join changes its site's name.
         let isOwnNode = credential.recipient != nil

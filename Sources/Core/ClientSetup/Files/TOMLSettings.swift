@@ -26,7 +26,7 @@ struct TOMLSettings {
 
     /// - Throws: if the text cannot be parsed, or defines a needed table in a form that cannot be extended.
     static func merge(_ settings: [Setting], into text: [UInt8]) throws(SettingsError) -> [UInt8] {
-        var merger = TOMLSettings(text: text.starts(with: [0xEF, 0xBB, 0xBF]) ? Array(text[3...]) : text)
+        var merger = TOMLSettings(text: text)
         try merger.read()
         try merger.merge(settings, into: [])
         return merger.edits.apply(to: merger.text)

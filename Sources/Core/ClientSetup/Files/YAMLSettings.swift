@@ -38,7 +38,6 @@ struct YAMLSettings {
             String(decoding: $0.last == 0x0D ? $0.dropLast() : $0, as: UTF8.self)
         }
         if lines.last == "" { lines.removeLast() }
-        if lines.first?.hasPrefix("\u{FEFF}") == true { lines[0].unicodeScalars.removeFirst() }
     }
 
     private func bytes(like text: [UInt8]) -> [UInt8] {

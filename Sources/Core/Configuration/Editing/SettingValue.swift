@@ -1,3 +1,5 @@
+import Base
+
 /// A value in the configuration of a client or a node, before it is written as JSON, TOML or YAML.
 package enum SettingValue: Equatable, Sendable {
     case text(String)
@@ -47,6 +49,8 @@ package struct SettingsError: Error, Equatable, Sendable {
     package var message: String
 
     package init(line: Int, _ message: String) { self.message = "line \(line): \(message)" }
+
+    package init(_ error: TextError) { message = error.description }
 }
 
 /// Replacements in a text. They are applied all at once, so positions stay valid until then.

@@ -1,3 +1,5 @@
+import Base
+
 /// Parses JSON5 (spec.json5.org, version 1.0.0) and records the position of every value and key.
 ///
 /// Foundation's parser reports no lines and accepts duplicate keys. This one stops at the first syntax error, lists duplicate keys, and limits
@@ -413,7 +415,7 @@ extension JSON5Reader {
     }
 }
 
-/// The scalars of a text and its lines. Reads strict UTF-8 only, with or without a byte order mark.
+/// The scalars of a text and its lines.
 package struct JSON5Source: Sendable {
     /// Maximum file size, in bytes.
     package static let maxBytes = 1_048_576
@@ -429,30 +431,15 @@ package struct JSON5Source: Sendable {
                 position: start, field: "",
                 message: "the file is longer than 1 MiB (\(Self.maxBytes) bytes), which is the limit")
         }
-        var scalars: [Unicode.Scalar] = []
-        scalars.reserveCapacity(bytes.count)
-        var isValidUTF8 = true
-        var parser = Unicode.UTF8.ForwardParser()
-        var iterator = bytes.makeIterator()
-        reading: while true {
-            switch parser.parseScalar(from: &iterator) {
-            case .valid(let encoded):
-                scalars.append(Unicode.UTF8.decode(encoded))
-            case .emptyInput:
-                break reading
-            case .error:
-                isValidUTF8 = false
-                break reading
-            }
+        do { self.init(try TextDecoder.text(of: bytes)) } catch {
+            let valid = JSON5Source(error.validText)
+            throw JSON5Error(position: valid.position(of: valid.scalars.count), field: "", message: error.description)
         }
-        if scalars.first == "\u{FEFF}" { scalars.removeFirst() }
-        self.scalars = scalars
+    }
+
+    private init(_ text: String) {
+        scalars = Array(text.unicodeScalars)
         lineStarts = Self.lineStarts(of: scalars)
-        if !isValidUTF8 {
-            throw JSON5Error(
-                position: position(of: scalars.count), field: "",
-                message: "found bytes that are not UTF-8; allowed: a text in UTF-8")
-        }
     }
 
     /// The line and column of the scalar at `index`, which may be the end of the text.

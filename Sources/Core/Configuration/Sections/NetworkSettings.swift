@@ -103,11 +103,10 @@ package struct ProxyConfiguration: Equatable, Sendable {
     }
 
     private func secret(_ path: String) throws(CommandFailure) -> String {
-        let bytes: [UInt8]
+        let text: String
         do throws(TrustError) {
-            bytes = try SecretFile.read(path)
+            text = try SecretFile.readText(path)
         } catch { throw CommandFailure(exitCode: 1, message: "the proxy's credentials: \(error)") }
-        let text = SecretText.decode(bytes) ?? String(decoding: bytes, as: UTF8.self)
         let line = String(text.prefix { !$0.isNewline })
         guard !line.isEmpty, line.utf8.allSatisfy({ $0 >= 32 && $0 != 127 }) else {
             throw CommandFailure(exitCode: 1, message: "the proxy's credentials: \(path) holds no line of text")

@@ -2,7 +2,7 @@
 
 /**
  * @typedef {{ method?: string, body?: unknown, headers?: object, signal?: AbortSignal, token?: string | null }} CallOptions
- * @typedef {Error & { status?: number, code?: string, details?: { mistakes?: string[] } }} Problem
+ * @typedef {Error & { status?: number, code?: string, details?: { mistakes?: string[], question?: any } }} Problem
  */
 
 /** The console and the users' page have different tokens, and so have nodes below different prefixes of one host. */

@@ -12,9 +12,13 @@ public struct WorkSize: Sendable, Comparable {
     public static func outlining(_ bytes: Int) -> WorkSize { WorkSize(units: bytes / 4) }
     /// Work that builds values from JSON.
     public static func parsing(_ bytes: Int) -> WorkSize { WorkSize(units: bytes) }
+    /// Little work that may wait for the disk, as when it loads a library.
+    public static let loading = WorkSize(units: maxLoopUnits + 1)
+
+    private static let maxLoopUnits = 128 << 10
 
     /// Whether the work takes a few milliseconds even for the worst input.
-    public var fitsLoop: Bool { units <= 128 << 10 }
+    public var fitsLoop: Bool { units <= Self.maxLoopUnits }
     /// Such work takes one thread at most, so that the others stay free for ordinary requests.
     fileprivate var isHuge: Bool { units > 2 << 20 }
 

@@ -186,7 +186,8 @@ extension Certificate {
             if bytes.starts(with: "-----BEGIN PKCS7".utf8) {
                 throw TrustError(.unusableCertificate, "it is PKCS #7: convert it with openssl pkcs7 -print_certs")
             }
-            guard let text = SecretText.decode(bytes) else { return try load(pem: bytes) }
+            // OpenSSL skips what stands between certificates, such as an old bundle's comments in Latin-1.
+            guard let text = try? TextDecoder.text(of: bytes) else { return try load(pem: bytes) }
             // Tolerate indentation, as in YAML, and files concatenated without a newline.
             let lines = text.replacing("----------BEGIN", with: "-----\n-----BEGIN").split(whereSeparator: \.isNewline)
             return try load(pem: lines.flatMap { Array($0.drop(while: \.isWhitespace).utf8) + [10] })

@@ -1,3 +1,4 @@
+import Base
 import COpenSSL
 import Glibc
 
@@ -14,6 +15,13 @@ public enum SecretFile {
         let file = try OpenFile(reading: path)
         try refuseExposed(path, try file.regularFileMode())
         return try file.read(maximumBytes: maximumBytes)
+    }
+
+    /// Like `read`, for a file that a person may have written.
+    ///
+    /// - Throws: also `.file` if it is not text.
+    public static func readText(_ path: String) throws(TrustError) -> String {
+        try TextDecoder.text(of: try read(path), from: path)
     }
 
     /// Like `read`, but the file must also belong to the current user, since another owner could read it or choose its content.
@@ -77,9 +85,23 @@ public enum PublicFile {
         return try file.read(maximumBytes: maximumBytes)
     }
 
+    /// Like `read`, for a file that a person may have written.
+    ///
+    /// - Throws: also `.file` if it is not text.
+    public static func readText(_ path: String, maximumBytes: Int = SecretFile.maximumBytes) throws(TrustError) -> String {
+        try TextDecoder.text(of: try read(path, maximumBytes: maximumBytes), from: path)
+    }
+
     /// As `SecretFile.write`, with mode 0644.
     public static func write(_ path: String, _ bytes: [UInt8]) throws(TrustError) {
         try OpenFile.replace(path, with: bytes, mode: 0o644)
+    }
+}
+
+extension TextDecoder {
+    /// - Parameter source: names the file in an error.
+    public static func text(of bytes: [UInt8], from source: String) throws(TrustError) -> String {
+        do { return try text(of: bytes) } catch { throw TrustError(.file, "\(source): \(error)") }
     }
 }
 

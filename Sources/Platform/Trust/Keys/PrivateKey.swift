@@ -142,7 +142,7 @@ extension PrivateKey {
         // The passphrase may be a file's raw bytes or the text that they decode to, so try both.
         let secret = isEncrypted ? try passphrase() : nil
         var found = try open(with: secret)
-        if found == nil, let text = secret.flatMap(SecretText.decode), Array(text.utf8) != secret {
+        if found == nil, let secret, let text = try? SecretText.decode(secret), Array(text.utf8) != secret {
             found = try open(with: Array(text.utf8))
         }
         guard let found else {

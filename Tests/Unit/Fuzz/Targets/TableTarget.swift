@@ -1,23 +1,20 @@
+import Base
+
 @testable import Batches
 
 /// Reads the input as a table, and writes and reads its rows again.
 enum TableTarget {
     static func run(_ input: [UInt8]) throws {
-        let encoding = try readInAnyPieces(input) { pieces in
-            var survey = EncodingSurvey()
-            for piece in pieces { survey.consume(Array(piece)) }
-            try check(survey.question?.choices.isEmpty != true, "a question has choices")
-            return TextEncoding.utf16(ofStart: input) ?? (try? survey.finish())
-        }
+        guard let text = try readInAnyPieces(input, decode).value else { return }
         var hints = TableLayout.Hints()
-        hints.quoteSurvey.consume(input)
-        guard let encoding,
-            let reader = try? TableReader(start: input, isWhole: true, encoding: encoding, hints, maxRows: 1000)
-        else { return }
+        hints.quoteSurvey.consume(text)
+        guard let reader = try? TableReader(start: text, isWhole: true, encoding: .utf8, hints, maxRows: 1000) else {
+            return
+        }
         let names = TableColumns(header: reader.layout.header).names
         try check(Set(names.map(TableColumns.key)).count, equals: names.count, "each column has a name of its own")
 
-        let outcome = try readInAnyPieces(input) { pieces in Outcome { try read(pieces, with: reader) } }
+        let outcome = try readInAnyPieces(text) { pieces in Outcome { try read(pieces, with: reader) } }
         // `RecordsTarget` has the rules for records whose header grows as they are read.
         guard let rows = outcome.value, !rows.isEmpty, !reader.layout.format.hasNamedFields else { return }
         try check(rows.allSatisfy { $0.count <= names.count }, "no row is wider than the header")
@@ -25,6 +22,13 @@ enum TableTarget {
         var records: [TableRecord] = []
         try again.consume(rows.flatMap(quoted), into: &records)
         try check(records.map(\.cells), equals: rows, "rows in quotes read as they were")
+    }
+
+    private static func decode(_ pieces: [Bytes]) -> Outcome<[UInt8]> {
+        let decoder = TextDecoder()
+        return Outcome {
+            try pieces.flatMap { try decoder.decode(Array($0), isLast: false) } + decoder.decode([], isLast: true)
+        }
     }
 
     private static func read(_ pieces: [Bytes], with start: TableReader) throws -> [[String]] {

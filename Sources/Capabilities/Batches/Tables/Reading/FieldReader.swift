@@ -35,9 +35,6 @@ struct FieldReader {
                 if byte == 13 || !followsCarriageReturn { try endLine(&records) }
                 continue
             }
-            guard byte != 0 else {
-                throw TableError("unsupported_file", "line \(number) has a zero byte: export the file again, in UTF-8")
-            }
             guard line.count < RecordReader.maxRowBytes else {
                 throw TableError(
                     "row_too_long", "line \(number) has more than \(RecordReader.maxRowBytes >> 20) MiB: shorten it")

@@ -31,7 +31,7 @@ enum ForeignFormat {
     ]
 
     private static let compressed = "the file is compressed: unpack it"
-    private static let maxSignatureBytes = 64
+    static let maxSignatureBytes = 64
 
     private static func image(_ name: String) -> String {
         "the file is an image (\(name)), which has no rows: export the data as CSV, or send images in a file of requests"

@@ -1,3 +1,5 @@
+import Base
+
 /// A guess that the file does not settle. The page and a terminal ask the user.
 struct ReadingQuestion: Equatable {
     struct Choice: Equatable {
@@ -16,9 +18,33 @@ struct ReadingQuestion: Equatable {
     var refusal: TableError {
         let option = String(field.map { $0 == "_" ? "-" : $0 })
         let list = choices.map { "\($0.value) (\($0.text))" }.joined(separator: "; ")
-        return TableError(
-            field == "encoding" ? "invalid_encoding" : "ambiguous_layout",
-            "\(text) Answer with --\(option), or `\(field)` in a request: \(list)")
+        return TableError("ambiguous_layout", "\(text) Answer with --\(option), or `\(field)` in a request: \(list)")
+    }
+}
+
+extension ReadingQuestion {
+    /// Shows the line in doubt in each common encoding that can read it. Nil if none can. May load converters from disk.
+    ///
+    /// - Parameter name: given if the table has several files.
+    init?(encodingAfter error: TextError, ofFile name: String?) {
+        guard !error.hasMark else { return nil }
+        let line = error.undecodedLine
+        // Almost any bytes are valid UTF-16, but a table in it has zero bytes, as part of its separators.
+        let isUTF16 = { (encoding: TextEncoding) in [.utf16LittleEndian, .utf16BigEndian].contains(encoding) }
+        let candidates = TextEncoding.common.filter { $0 != error.encoding && isUTF16($0) == line.contains(0) }
+        let choices = candidates.compactMap { encoding -> Choice? in
+            // A long line may be cut within a character.
+            let decoder = TextDecoder(encoding)
+            guard let start = try? decoder.decode(line, isLast: false) else { return nil }
+            let text = start + ((try? decoder.decode([], isLast: true)) ?? [])
+            return Choice(value: encoding.name, text: String(decoding: text, as: UTF8.self).excerpt)
+        }
+        guard !choices.isEmpty else { return nil }
+        self.init(
+            field: "encoding",
+            text: "In \(name?.excerpt ?? "this file"), \(error.problem). Choose the encoding in which that line is right, "
+                + "or save the file as \"CSV UTF-8\".",
+            choices: choices, isRequired: true)
     }
 }
 

@@ -62,7 +62,7 @@ struct RecordReader {
                 followsCarriageReturn = false
                 if byte == 10 { continue }
             }
-            try check(byte)
+            try countRowByte()
             switch state {
             case .plain: try takePlain(byte, &records)
             case .quoted where byte == Self.backslash && quotes == .backslash: state = .afterBackslash
@@ -82,11 +82,7 @@ struct RecordReader {
         }
     }
 
-    private mutating func check(_ byte: UInt8) throws(TableError) {
-        guard byte != 0 else {
-            throw TableError(
-                "unsupported_file", "row \(number) has a zero byte, so the file is not text: save it as CSV in UTF-8")
-        }
+    private mutating func countRowByte() throws(TableError) {
         rowBytes += 1
         guard rowBytes > Self.maxRowBytes else { return }
         throw TableError(

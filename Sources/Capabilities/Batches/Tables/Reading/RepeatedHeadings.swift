@@ -1,3 +1,5 @@
+import Base
+
 /// What a row that repeats the headings is.
 enum RepeatedHeadingsRule: String, CaseIterable, Sendable {
     /// The start of a further part of the table.

@@ -1,3 +1,5 @@
+import Base
+
 /// Why a table cannot be read, or does not suit its prompt.
 struct TableError: Error, Equatable {
     let code: String
@@ -6,6 +8,11 @@ struct TableError: Error, Equatable {
     init(_ code: String, _ message: String) {
         self.code = code
         self.message = message
+    }
+
+    init(_ error: TextError) {
+        let naming = ", or name its encoding with --encoding (`encoding` in a request), such as Windows-1252 or GBK"
+        self.init("invalid_encoding", "\(error.problem): save the file as \"CSV UTF-8\"\(error.hasMark ? "" : naming)")
     }
 
     static func tooManyCells(in record: TableRecord, width: Int, _ layout: TableLayout) -> TableError {

@@ -1,10 +1,12 @@
-/// Reads the rows below a table's header from the pieces of its file. None has more cells than the header.
+import Base
+
+/// Reads the rows below a table's header from the pieces of its text, in UTF-8. None has more cells than the header.
 struct TableReader {
+    /// What the text was decoded from.
     let encoding: TextEncoding
     private(set) var layout: TableLayout
     private(set) var rowCount = 0
     private let maxRows: Int
-    private var decoder: TextDecoder
     private var records: RecordReader
     /// Takes the place of `records` if the format has named fields.
     private var fields: FieldReader?
@@ -17,11 +19,9 @@ struct TableReader {
     ///   - isWhole: whether the file ends with it.
     init(start: [UInt8], isWhole: Bool, encoding: TextEncoding, _ hints: TableLayout.Hints, maxRows: Int) throws(TableError)
     {
-        var sampling = TextDecoder(encoding)
-        layout = try TableLayout.find(in: sampling.decode(start), isWhole: isWhole, hints)
+        layout = try TableLayout.find(in: start, isWhole: isWhole, hints)
         self.encoding = encoding
         self.maxRows = maxRows
-        decoder = TextDecoder(encoding)
         records = RecordReader(layout.format, quotes: layout.quotes)
         fields = layout.format.hasNamedFields ? FieldReader(layout.format) : nil
         isFormatGuessed = hints.format == nil
@@ -37,7 +37,7 @@ struct TableReader {
             case .text where layout.format.separator != nil: " Quotes are text."
             default: ""
             }
-        return ["Read as \(layout.format.title), in \(encoding.rawValue).\(quotes)"] + layout.notes + repeatedHeadings.notes
+        return ["Read as \(layout.format.title), in \(encoding.name).\(quotes)"] + layout.notes + repeatedHeadings.notes
             + (fields?.notes ?? [])
     }
 
@@ -45,8 +45,7 @@ struct TableReader {
     mutating func takeHeader(from finished: TableReader) { layout.header = finished.layout.header }
 
     /// Returns the rows that a piece completes.
-    mutating func consume(_ piece: [UInt8], isLast: Bool) throws(TableError) -> [[String]] {
-        let text = decoder.decode(piece)
+    mutating func consume(_ text: [UInt8], isLast: Bool) throws(TableError) -> [[String]] {
         var found: [TableRecord] = []
         var failure: TableError?
         do throws(TableError) {

@@ -1,3 +1,5 @@
+import Base
+
 /// A format of references in which each line begins with a tag, and what its tags mean.
 struct TagDialect {
     let format: TableFormat

@@ -2,6 +2,7 @@
 
 import { h } from "../dom.js";
 import { field, selectField } from "../parts.js";
+import { notifyWatchers } from "../watch.js";
 import { changeLayout, closeTable } from "./table.js";
 
 /**
@@ -22,7 +23,8 @@ const OTHER_FORMATS = [
 const ENCODINGS = [
     ["UTF-8"], ["UTF-16LE"], ["UTF-16BE"], ["Windows-1252", "Western"], ["Windows-1250", "Central European"],
     ["ISO-8859-2", "Central European"], ["Windows-1254", "Turkish"], ["Windows-1257", "Baltic"], ["Windows-1251", "Cyrillic"],
-    ["Windows-1253", "Greek"], ["MacRoman"],
+    ["Windows-1253", "Greek"], ["Windows-1255", "Hebrew"], ["Windows-1256", "Arabic"], ["MacRoman"], ["GBK", "Simplified Chinese"],
+    ["Big5", "Traditional Chinese"], ["Shift_JIS", "Japanese"], ["EUC-KR", "Korean"],
 ].map(([name, script]) => [name, script ? `${name} (${script})` : name]);
 const QUOTES = [["doubled", 'doubled: ""'], ["backslash", 'after a backslash: \\"'], ["text", "plain text"]];
 const REPEATED_HEADINGS = [["skip", "the start of a further part"], ["data", "data"]];
@@ -58,6 +60,34 @@ function questionBox({ field: name, text, required, choices }) {
 }
 
 /**
+ * The question of a node that has refused a file because of its encoding.
+ * @param {import("./table.js").Table} table
+ * @returns {Question | undefined}
+ */
+export const encodingQuestion = ({ problem }) => problem?.details?.question;
+
+/**
+ * One choice, beside the first line in doubt as that choice reads it.
+ * @param {import("./table.js").Table} table
+ * @param {Question} question
+ */
+function encodingBox(table, { text, choices }) {
+    const shown = choices.find(({ value }) => value === table.shownEncoding) ?? choices[0];
+    const options = ENCODINGS.filter(([name]) => choices.some(({ value }) => value === name));
+    /** @param {{ target: HTMLSelectElement }} event */
+    const onchange = ({ target }) => {
+        table.shownEncoding = target.value;
+        notifyWatchers();
+    };
+    return h("div", { class: "notice", "data-key": "encoding" }, h("p", { role: "alert" }, text),
+        h("div", { class: "filter", onchange }, selectField("Encoding", "encoding", options, shown.value),
+            h("output", { dir: "auto" }, shown.text)),
+        h("p", { class: "buttons" },
+            h("button", { type: "button", onclick: () => changeLayout({ encoding: shown.value }) }, "This line is right"),
+            h("button", { type: "button", onclick: closeTable }, "None is right: close the file")));
+}
+
+/**
  * @param {Layout} values
  * @param {boolean} isText whether the user's file is text, and not a workbook
  */
@@ -65,7 +95,7 @@ function fields(values, isText) {
     const hasHeader = !OTHER_FORMATS.some(([format]) => format === values.format);
     return h("div", { class: "filter", onchange: (/** @type {{ target: HTMLInputElement }} */ event) => change(event.target) },
         isText && selectField("Format", "format", [DETECT, ...SEPARATED_FORMATS, ...OTHER_FORMATS], values.format ?? ""),
-        isText && selectField("Encoding", "encoding", [DETECT, ...ENCODINGS], values.encoding ?? ""),
+        isText && selectField("Encoding", "encoding", [["", "UTF-8, or as the file says"], ...ENCODINGS], values.encoding ?? ""),
         isText && hasHeader && selectField("Quotes in a cell are", "quotes", [DETECT, ...QUOTES], values.quotes ?? ""),
         hasHeader && field("Row of the headings (0: none)", "header_row",
             { type: "number", min: 0, max: 100, value: values.header_row ?? "" }),
@@ -75,7 +105,10 @@ function fields(values, isText) {
 }
 
 /** @param {import("./table.js").Table} table */
-export function howItWasRead({ parts, layout, preview, activity }) {
+export function howItWasRead(table) {
+    const { parts, layout, preview, activity } = table;
+    const refusal = encodingQuestion(table);
+    if (refusal) return h("fieldset", { class: "reading", "data-key": "reading" }, encodingBox(table, refusal));
     const isText = !parts.length || parts.some(part => !part.sheets);
     const notes = (preview?.notes ?? []).filter(note => isText || !note.startsWith("Read as "));
     const [question] = preview?.questions ?? [];

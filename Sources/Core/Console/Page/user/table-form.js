@@ -9,7 +9,7 @@ import { answerTable } from "./answers.js";
 import { simulationNotice, sortByState } from "./catalog.js";
 import { columnButtons, filterFields, mainColumn, namesIn } from "./columns.js";
 import { destination } from "./labels.js";
-import { howItWasRead } from "./reading.js";
+import { encodingQuestion, howItWasRead } from "./reading.js";
 import {
     TRIAL_ROWS, addFiles, chooseSheet, closeTable, formValues, planRows, removePart, runTable, setFormValues, stopTrial, trialNumbers,
     tryRows,
@@ -262,7 +262,7 @@ export function tableForm(table, offer, onCreated) {
             h("div", { "data-key": "status" },
                 activity && activity !== "Trying"
                     && h("p", { class: "busy", role: "status" }, share !== null && bar(share), `${activity} …`),
-                problem && errorMessage(problem))),
+                problem && !encodingQuestion(table) && errorMessage(problem))),
         h("div", { class: "trial" }, isReady && trial
             && [h("h3", {}, "Trial"), simulationNotice(offer.models, trial.task.model), trialResults(trial, Boolean(activity))]));
 }

@@ -40,6 +40,7 @@ import { isZip, openWorkbook } from "./workbook/open.js";
  * @property {AbortController} controller
  * @property {Layout} layout what the user says of it
  * @property {Part[]} parts
+ * @property {string} [shownEncoding] the one that the user tries on a line in doubt
  * @property {Planning | null} [planning]
  * @property {RowFilter} [where]
  * @property {Preview | null} [preview]

@@ -39,7 +39,7 @@ addEventListener("beforeunload", event => isUploading() && event.preventDefault(
  * @param {File} file
  */
 async function hasRequests(file) {
-    // Without its zero bytes and its byte order mark, UTF-16 has the same names.
+    // Without its zero bytes and its byte order mark, UTF-16 has the same names. Only the node decodes the file.
     const start = (await file.slice(0, START_BYTES).text()).replace(/[\0\ufffd]/g, "").trimStart();
     if (!/^[[{]/.test(start)) return false;
     const signs = [/"custom_id"\s*:/, /"(body|params)"\s*:\s*\{/, /"url"\s*:\s*"\\?\/v1/, /"body"\s*:\s*\{\s*"(model|messages|input)"/];
