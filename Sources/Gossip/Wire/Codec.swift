@@ -43,6 +43,8 @@ struct WireWriter {
 struct WireReader {
     private let bytes: [UInt8]
     private var position = 0
+    /// Whether the message has version 1.
+    var hasFixedWidths = false
 
     init(_ bytes: [UInt8]) { self.bytes = bytes }
 
@@ -71,17 +73,17 @@ struct WireReader {
         throw .badValue
     }
 
-    /// Reads a LEB128 count of elements that take at least `elementBytes` each.
-    mutating func variableCount(limit: Int, elementBytes: Int) throws(CodecError) -> Int {
-        let value = Int(try variable(atMost: UInt64(limit)))
-        guard value * elementBytes <= remaining else { throw .truncated }
+    /// - Parameter fixedWidth: its bytes in version 1.
+    mutating func number(atMost limit: UInt64, fixedWidth: Int) throws(CodecError) -> UInt64 {
+        guard hasFixedWidths else { return try variable(atMost: limit) }
+        let value = try integer(width: fixedWidth)
+        guard value <= limit else { throw .badValue }
         return value
     }
 
-    /// Reads a 16-bit count of elements that take at least `elementBytes` each.
+    /// Reads a count of elements that take at least `elementBytes` each.
     mutating func count(limit: Int, elementBytes: Int) throws(CodecError) -> Int {
-        let value = Int(try integer(width: 2))
-        guard value <= limit else { throw .badValue }
+        let value = Int(try number(atMost: UInt64(limit), fixedWidth: 2))
         guard value * elementBytes <= remaining else { throw .truncated }
         return value
     }
@@ -92,12 +94,6 @@ struct WireReader {
         case 1: return true
         default: throw .badValue
         }
-    }
-
-    mutating func token() throws(CodecError) -> [UInt8] {
-        let length = Int(try integer(width: 4))
-        guard length <= WireLimits.tokenBytes else { throw .badValue }
-        return try take(length)
     }
 
     mutating func buckets() throws(CodecError) -> [UInt64] {
@@ -139,7 +135,7 @@ extension Message {
     public func encode() -> [UInt8] {
         var writer = WireWriter(capacity: encodedByteCount)
         writer.integer(UInt64(WireLimits.version), width: 1)
-        writer.version2(self)
+        writer.message(self)
         precondition(writer.bytes.count <= WireLimits.messageBytes, "message larger than the wire form allows")
         return writer.bytes
     }
@@ -148,12 +144,10 @@ extension Message {
     public static func decode(_ bytes: [UInt8]) throws(CodecError) -> Message {
         guard bytes.count <= WireLimits.messageBytes else { throw .tooLarge }
         var reader = WireReader(bytes)
-        let message: Message
-        switch UInt8(try reader.integer(width: 1)) {
-        case 1: message = try reader.version1()
-        case WireLimits.version: message = try reader.version2()
-        case let unknown: throw .unknownVersion(unknown)
-        }
+        let version = UInt8(try reader.integer(width: 1))
+        guard (1...WireLimits.version).contains(version) else { throw .unknownVersion(version) }
+        reader.hasFixedWidths = version == 1
+        let message = try reader.message()
         guard reader.remaining == 0 else { throw .trailingBytes }
         return message
     }

@@ -1,4 +1,5 @@
-// Version 2: counts, generations and sequences are variable-length (LEB128).
+// Counts, generations and sequences are variable-length (LEB128). Version 1, in which a node of release 0.5 greets a seed, gave them
+// fixed widths. It is only read.
 
 extension Message {
     /// The length of `encode()`, computed without encoding.
@@ -24,7 +25,7 @@ extension Message {
 }
 
 extension WireWriter {
-    mutating func version2(_ message: Message) {
+    mutating func message(_ message: Message) {
         variableCount(message.claims.count, limit: WireLimits.claims)
         for claim in message.claims {
             node(claim.node)
@@ -83,30 +84,28 @@ extension WireWriter {
 }
 
 extension WireReader {
-    mutating func version2() throws(CodecError) -> Message {
+    mutating func message() throws(CodecError) -> Message {
         var claims: [Claim] = []
-        for _ in 0..<(try variableCount(limit: WireLimits.claims, elementBytes: 7)) {
+        for _ in 0..<(try count(limit: WireLimits.claims, elementBytes: 7)) {
             let node = try node()
-            let version = Version(
-                generation: try variable(atMost: DigestEntry.maximumGeneration),
-                sequence: try variable(atMost: DigestEntry.maximumSequence(of: .identity)))
+            let version = Version(generation: try generation(), sequence: try sequence(of: .identity))
             let code = try integer(width: 1)
             guard let state = NodeState(code: code & 0x7f) else { throw .badValue }
             claims.append(Claim(node: node, version: version, state: state, isRumor: code & 0x80 != 0))
         }
-        return Message(try body2(), claims: claims)
+        return Message(try body(), claims: claims)
     }
 
-    private mutating func body2() throws(CodecError) -> Message.Body {
+    private mutating func body() throws(CodecError) -> Message.Body {
         let code = UInt8(try integer(width: 1))
         switch code {
         case 1:
-            return .summary(
-                Summary(hash: try integer(width: 8), nodes: UInt32(try variable(atMost: UInt64(UInt32.max)))))
+            let hash = try integer(width: 8)
+            return .summary(Summary(hash: hash, nodes: UInt32(try number(atMost: UInt64(UInt32.max), fixedWidth: 4))))
         case 2: return .buckets(try buckets())
-        case 3: return .digest(mask: try integer(width: 8), try variableEntries())
-        case 4: return .delta(try delta2())
-        case 5: return .announce(try variableEntries())
+        case 3: return .digest(mask: try integer(width: 8), try entries())
+        case 4: return .delta(try delta())
+        case 5: return .announce(try entries())
         case 6: return .ping
         case 7: return .probe(try node())
         case 8: return .probeResult(try node(), reachable: try flag())
@@ -115,36 +114,47 @@ extension WireReader {
         }
     }
 
-    private mutating func delta2() throws(CodecError) -> Delta {
+    private mutating func emptyDelta() throws(CodecError) -> Delta {
+        if hasFixedWidths { return Delta(isAnnounced: try flag(), hasMore: try flag()) }
         let flags = try integer(width: 1)
         guard flags < 4 else { throw .badValue }
-        var delta = Delta(isAnnounced: flags & 1 != 0, hasMore: flags & 2 != 0)
-        for _ in 0..<(try variableCount(limit: WireLimits.items, elementBytes: 12)) {
+        return Delta(isAnnounced: flags & 1 != 0, hasMore: flags & 2 != 0)
+    }
+
+    private mutating func delta() throws(CodecError) -> Delta {
+        var delta = try emptyDelta()
+        for _ in 0..<(try count(limit: WireLimits.items, elementBytes: 12)) {
             let origin = try integer(width: 8)
             guard let kind = RecordKind(rawValue: UInt8(try integer(width: 1))) else { throw .badValue }
             let version = Version(
-                generation: try variable(atMost: DigestEntry.maximumGeneration),
-                sequence: try variable(atMost: DigestEntry.maximumSequence(of: kind)))
-            let length = Int(try variable(atMost: UInt64(WireLimits.tokenBytes)))
+                generation: try generation(),
+                sequence: try number(atMost: DigestEntry.maximumSequence(of: kind), fixedWidth: 4))
+            let length = Int(try number(atMost: UInt64(WireLimits.tokenBytes), fixedWidth: 4))
             delta.items.append(DeltaItem(origin: origin, kind: kind, version: version, token: try take(length)))
         }
-        delta.wants = try variableEntries()
+        delta.wants = try entries()
         return delta
     }
 
-    private mutating func variableEntries() throws(CodecError) -> [DigestEntry] {
-        let count = try variableCount(limit: WireLimits.entries, elementBytes: 12)
+    private mutating func entries() throws(CodecError) -> [DigestEntry] {
+        let count = try count(limit: WireLimits.entries, elementBytes: 12)
         var entries: [DigestEntry] = []
         entries.reserveCapacity(count)
         for _ in 0..<count {
             entries.append(
                 DigestEntry(
-                    origin: try integer(width: 8), generation: try variable(atMost: DigestEntry.maximumGeneration),
-                    identity: try variable(atMost: DigestEntry.maximumSequence(of: .identity)),
-                    catalog: try variable(atMost: DigestEntry.maximumSequence(of: .catalog)),
-                    load: try variable(atMost: DigestEntry.maximumSequence(of: .load))))
+                    origin: try integer(width: 8), generation: try generation(), identity: try sequence(of: .identity),
+                    catalog: try sequence(of: .catalog), load: try sequence(of: .load)))
         }
         return entries
+    }
+
+    private mutating func generation() throws(CodecError) -> UInt64 {
+        try number(atMost: DigestEntry.maximumGeneration, fixedWidth: 5)
+    }
+
+    private mutating func sequence(of kind: RecordKind) throws(CodecError) -> UInt64 {
+        try number(atMost: DigestEntry.maximumSequence(of: kind), fixedWidth: kind == .identity ? 3 : 4)
     }
 }
 
