@@ -63,8 +63,11 @@ package struct WebAddress: Hashable, Sendable {
             url.user == nil, url.query == nil, url.fragment == nil,
             let scheme = url.scheme?.lowercased(), let defaultPort = ["http": 80, "https": 443][scheme],
             let host = HostAndPort.host(url.encodedHost ?? ""),
-            let port = url.rangeOfPort.map({ HostAndPort.port(text[$0]) }) ?? defaultPort, port > 0
+            let hostEnd = url.rangeOfHost?.upperBound
         else { return nil }
+        // A colon must have a port after it.
+        let port = text[hostEnd...].hasPrefix(":") ? url.port : defaultPort
+        guard let port, (1...65_535).contains(port) else { return nil }
         self.scheme = scheme
         self.host = host
         self.port = port

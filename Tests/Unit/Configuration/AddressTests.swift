@@ -43,7 +43,8 @@ import Testing
             "http://h?a",
             "http://h#a", "http://h/a b", "http://-h", "http://h..i", "http://[::1", "http://::1", "http://[1.2.3.4]",
             "http://1.2.3.4.5",
-            "http://256.1.1.1", "http://h\n", "http://é", " http://h", "http://[fe80::1%eth0]", "http://h:",
+            "http://256.1.1.1", "http://h\n", "http://é", " http://h", "http://[fe80::1%eth0]", "http://h:", "http://h:/v1",
+            "http://[::1]:",
             "http://h:99999999999999999999", "http://:p@h", "http://@h", "http://h?", "http://%68", "http://h/a\u{0}",
         ])
     func noWebAddress(text: String) { #expect(WebAddress(text) == nil) }
