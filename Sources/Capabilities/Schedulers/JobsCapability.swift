@@ -77,7 +77,10 @@ package final class JobsCapability: Capability {
         registry.healthReports.append { health in
             for model in self.models {
                 let (error, problems) = model.state.withLock { ($0.planner.schedulerError, $0.problems(now: JobClock.now)) }
-                if let error { health.addModelWithoutScheduler(model.id, because: error) }
+                // A refused function has a finding of its own.
+                if let error, !error.contains(GlobusFault.oldFunction) {
+                    health.addModelWithoutScheduler(model.id, because: error)
+                }
                 let waiting = model.state.withLock { $0.sharing?.placement.waitingModels }
                 for problem in problems {
                     health.add(

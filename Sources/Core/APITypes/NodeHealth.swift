@@ -96,5 +96,6 @@ extension Decision.Place {
 /// The reasons for a model's state that lie with Globus, and not with its server.
 package enum GlobusFault {
     package static let outage = "Globus Compute is not available"
+    package static let oldFunction = "a release before 0.5 has registered"
     package static let refusal = "Globus Compute does not report on its endpoint"
 }

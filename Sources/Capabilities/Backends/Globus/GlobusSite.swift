@@ -1,3 +1,4 @@
+import APITypes
 import BackendsSettings
 import Base
 import Configuration
@@ -205,7 +206,7 @@ package final class GlobusSite: Sendable {
         if let known = store.identifier(of: function) { return known }
         guard !store.isRefused(function) else {
             throw CommandFailure(
-                exitCode: 1, message: "a release before 0.5 has registered \(function.name): \(FunctionStore.renewalAdvice)")
+                exitCode: 1, message: "\(GlobusFault.oldFunction) \(function.name): \(FunctionStore.renewalAdvice)")
         }
         let identifier = try await service.register(function.registration())
         try store.save(identifier, for: function)

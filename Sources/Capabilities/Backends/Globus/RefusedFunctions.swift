@@ -24,7 +24,7 @@ extension FunctionStore {
         guard let first = refused.first else { return nil }
         let names = refused.map(\.function.name).joined(separator: ", ")
         return NodeHealth.JobProblem(
-            model: first.model, what: "it cannot use \(names), which a release before 0.5 has registered",
+            model: first.model, what: "it cannot use \(names), which \(GlobusFault.oldFunction)",
             advice: Self.renewalAdvice)
     }
 }

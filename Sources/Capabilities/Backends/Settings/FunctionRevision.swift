@@ -2,7 +2,7 @@
 /// number, and the node treats what it adds as optional.
 struct FunctionRevision: Sendable {
     let number: Int
-    /// The keys under which releases before 0.5 have stored the function, whether public or private.
+    /// The keys under which releases before 0.5 have stored other sources of the function, whether public or private.
     let formerDigests: [String]
 
     static let inference = Self(
@@ -19,8 +19,6 @@ struct FunctionRevision: Sendable {
         formerDigests: [
             "af36b4e48afa48afca2a9c3138d0d934f4a44aabaf265d18aa35fd28427eb738",
             "36d4598c4f384f9bdbbd6a55a73ef59fa94ab590edb03e43aff2e19d694a88af",
-            "f8014e06eb83c8572ecd19f28d00323127ac457395d667d791a7c2c94f22f77a",
-            "3a207d7be50226117b2fcf8e38cc14131213f4bdba7016b09e32f53db13db06e",
         ])
 
     static let batch = Self(
