@@ -20,7 +20,7 @@ let isBuiltForTests = Context.environment["MESHNODE_BUILD_FOR_TESTS"] != nil
 let optimized = isBuiltForTests ? settings : released
 let optimizedInReleases = isBuiltForTests ? unoptimized : released
 
-/// Swift checks at run time that no two accesses to a variable overlap. Releases leave that out of the modules in which `Benchmarks/budgets`
+/// Swift checks at run time that no two accesses to a variable overlap. Releases leave that out of the modules in which `scripts/bench budgets`
 /// shows a gain (docs/assess/performance.md, "Release builds").
 let unchecked: [SwiftSetting] =
     isBuiltForTests ? [] : [.unsafeFlags(["-enforce-exclusivity=unchecked"], .when(configuration: .release))]
@@ -39,7 +39,7 @@ func hops(of module: String) -> [SwiftSetting] {
     return [.unsafeFlags(["-sil-output-dir", "\(directory)/\(module)"])]
 }
 
-/// Valgrind 3.19, with which `Benchmarks/budgets` counts, cannot read Clang's default format of debug information.
+/// Valgrind 3.19, with which `scripts/bench budgets` counts, cannot read Clang's default format of debug information.
 let readableByValgrind: [CSetting] = [.unsafeFlags(["-gdwarf-4"])]
 
 /// A module's folder is at the top of `Sources`, or in that of its layer (docs/internals/architecture.md).

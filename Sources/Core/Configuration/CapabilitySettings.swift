@@ -12,7 +12,7 @@ package protocol CapabilitySettings: Equatable, Sendable {
     mutating func visit(_ table: SettingsTable, node: NodeConfiguration)
     /// Takes over the changes that need no restart. By default, there are none.
     mutating func reload(from next: Self)
-    /// Warnings about settings that are accepted only for backward compatibility, each with the field and the fix.
+    /// Warnings about settings that are valid but risky, each with the field and the fix.
     var warnings: [String] { get }
     /// The settings that decide who may use what.
     var policies: [PolicyText] { get }

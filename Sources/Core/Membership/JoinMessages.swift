@@ -53,7 +53,7 @@ package struct JoinResponse: Codable, Sendable {
     package var statements: [String]
     /// Mesh addresses of nodes, `HOST:PORT`.
     package var seeds: [String]
-    /// The host names of the machine at the first seed. Nil from releases up to 0.4.0.
+    /// The host names of the machine at the first seed.
     package var hostNames: [String]?
 
     package init(

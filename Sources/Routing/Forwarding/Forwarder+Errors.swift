@@ -233,7 +233,7 @@ extension GatewayErrorAction {
 }
 
 extension HTTPClientConnection {
-    /// What a node reports with a failure; nil from releases up to 0.2.0.
+    /// What a node reports with a failure.
     var attemptHistory: AttemptHistory? {
         head.first(named: "meshnode-history", in: headBytes).flatMap {
             AttemptHistory(UnsafeRawBufferPointer(rebasing: headBytes[$0]))

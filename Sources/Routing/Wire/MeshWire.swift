@@ -28,7 +28,6 @@ public enum MeshWire {
         case "no_such_model": "it no longer offers the model"
         case "draining": "its node is draining"
         case "not_proven": "it no longer accepts this node's certificate"
-        case "not_for_linked": "its node must be upgraded to start models for a linked federation"
         default: nil
         }
     }

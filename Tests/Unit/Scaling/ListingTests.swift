@@ -10,7 +10,7 @@ struct SlurmListingTests {
         ("OUT_OF_MEMORY", .ended(.exited("OUT_OF_MEMORY"))), ("TIMEOUT", .ended(.walltime)),
     ])
     func aJobOnHostsHasItsRun(word: String, state: JobReport.State) throws {
-        let found = try report("1|a|\(word)|900|1600|1-00:01:40|2|gpu[01-02]|None")
+        let found = try report("1|a|\(word)|900|1600|1-00:01:40|2|gpu[01-02]|None|N/A|N/A|N/A|0:0|")
         #expect(found.state == state && found.nodes == 2)
         #expect(found.run == JobReport.Run(number: 900, usedSeconds: 86_500, secondsLeft: 600))
     }
@@ -25,13 +25,13 @@ struct SlurmListingTests {
         ("QOSMaxWallDurationPerJobLimit", .unrunnable), ("AssocGrpBillingMinutes", .unrunnable), ("QOSMinGRES", .unrunnable),
     ])
     func aReasonHasItsKindAndItsWords(reason: String, cause: JobReport.WaitCause) throws {
-        let found = try report("2|b|PENDING|8200|9000|0:00|1-4||\(reason)")
+        let found = try report("2|b|PENDING|8200|9000|0:00|1-4||\(reason)|N/A|N/A|N/A|0:0|")
         #expect(found.state == .queued(cause, startsInSeconds: 7200) && found.reason == reason && found.run == nil)
     }
 
     @Test(arguments: [
         ("cpu=8,gres/gpu:a100=4,gres/gpu=4|N/A|N/A|", 4), ("cpu=1,node=2|gres:gpu:3|N/A|", 3), ("cpu=1|N/A|gres:gpu|", 2),
-        ("cpu=1|N/A|gres/gpu:a100:2|", 4), ("cpu=1,gres/gpumem=80|N/A|N/A|", nil), ("", nil),
+        ("cpu=1|N/A|gres/gpu:a100:2|", 4), ("cpu=1,gres/gpumem=80|N/A|N/A|", nil), ("N/A|N/A|N/A|", nil),
     ])
     func gpusAreCounted(resources: String, gpus: Int?) throws {
         #expect(try report("1|a|RUNNING|900|1600|1:40|2|gpu[01-02]|None|\(resources)").gpus == gpus)
@@ -49,7 +49,7 @@ struct SlurmListingTests {
             try SlurmListing.reports("1000\n! squeue: error: Invalid user: 31004\n")
         }
         #expect(try SlurmListing.reports("1000\n! squeue: error: Ignoring obsolete CacheGroups option.\n").isEmpty)
-        #expect(try SlurmListing.reports("1000\n6_[1-9]|array|PENDING|N/A|N/A|0:00|1||Priority").isEmpty)
+        #expect(try SlurmListing.reports("1000\n6_[1-9]|array|PENDING|N/A|N/A|0:00|1||Priority|N/A|N/A|N/A|0:0|").isEmpty)
     }
 }
 

@@ -54,7 +54,7 @@ def cancel(job: dict) -> None:
 def describe(job: dict) -> None:
     used = time.strftime("%H:%M:%S", time.gmtime(max(time.time() - job["start"], 0)))
     print(job["id"], job["options"]["--job-name"], job["state"], job["start"], job["start"] + WALLTIME_SECONDS, used,
-          1, job["host"], "Resources" if job["state"] == "PENDING" else "None", sep="|")
+          1, job["host"], "Resources" if job["state"] == "PENDING" else "None", "N/A", "N/A", "N/A", "0:0", sep="|")
 
 
 def main(folder: pathlib.Path, command: str, *arguments: str) -> None:

@@ -103,7 +103,7 @@ struct BatchList {
 }
 
 extension BatchManifest {
-    /// The memory that any waiting batch takes, as `Benchmarks/waiting` measures it.
+    /// The memory that any waiting batch takes, as `scripts/bench waiting` measures it.
     private static let baseBytes = 4096
 
     /// The memory that the batch holds while it waits.

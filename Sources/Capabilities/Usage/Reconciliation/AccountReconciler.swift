@@ -108,12 +108,6 @@ final class AccountReconciler: Sendable {
     private func report(_ rows: [AccountRow], to peer: NodeID, at address: String) async throws {
         guard !rows.isEmpty else { return }
         let response = try await post(sealReport(rows, to: peer), to: Self.path, of: peer, at: address)
-        // Releases up to 0.3.0 compare nothing across a link.
-        if response.status == 403, peer.federation != nil,
-            ErrorBody(status: 403, body: response.body).code == "not_for_linked"
-        {
-            return try await leaveUncompared(rows, with: peer)
-        }
         guard response.status == 200 else { throw TransportError(.protocolViolation, "it answered \(response.status)") }
         try await takeReplies(response.body, to: rows, from: peer)
     }

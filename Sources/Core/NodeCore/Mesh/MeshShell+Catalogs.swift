@@ -5,7 +5,7 @@ import Transport
 
 /// What other nodes cannot see of a node's catalog.
 package struct CatalogGaps: Sendable {
-    /// The number of models that are not in its gossip record, and so unknown to nodes of release 7408211 and earlier.
+    /// The number of models that are not in its gossip record, and that other nodes must fetch.
     package var beyondRecord = 0
     /// The models that no other node knows.
     package var omitted: [String] = []

@@ -59,7 +59,7 @@ extension Catalog {
 
 /// What a node publishes of its catalog.
 struct CatalogPublication {
-    /// The content of the gossip record. Nodes of release 7408211 and earlier see only this.
+    /// The content of the gossip record.
     let record: Catalog
     /// The encoded `WholeCatalog`; nil if the record has it all.
     let whole: [UInt8]?

@@ -16,7 +16,7 @@ enum ByteStops {
         }
     }
 
-    /// Tests sixteen bytes at once. Written so that the compiler uses vector instructions: `Benchmarks/budgets` shows if it does not.
+    /// Tests sixteen bytes at once. Written so that the compiler uses vector instructions: `scripts/bench budgets` shows if it does not.
     @inline(__always)
     private func mask(_ pointer: UnsafePointer<UInt8>) -> SIMD2<UInt64> {
         typealias Bytes = SIMD16<Int8>
