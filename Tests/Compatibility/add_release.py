@@ -25,6 +25,8 @@ from version import ReleaseError, Version, raise_version, read_version
 
 NAME_DIGITS = 8
 STOP_SIGNALS = (signal.SIGINT, signal.SIGTERM, signal.SIGHUP)
+WRITERS = {"the folders of labs": "write_labs.py", "the keys of functions": "write_functions.py",
+           "the state directory": "write_state.py"}
 
 
 def git(*arguments: str, problem: str = "git failed") -> str:
@@ -89,8 +91,8 @@ def write_folder(name: str, program: str, scratch: pathlib.Path) -> pathlib.Path
     environment = {"MESHNODE": program, "HOME": str(scratch), "XDG_CONFIG_HOME": str(scratch), "NO_PROXY": "*"}
     run_step("writing the snapshot", sys.executable, HERE / "write_snapshot.py", scratch / "Sources", folder,
              environment=environment)
-    run_step("writing the state directory", sys.executable, HERE / "write_state.py", folder, environment=environment)
-    run_step("writing the folders of labs", sys.executable, HERE / "write_labs.py", folder, environment=environment)
+    for what, writer in WRITERS.items():
+        run_step(f"writing {what}", sys.executable, HERE / writer, folder, environment=environment)
     return folder
 
 

@@ -44,6 +44,7 @@ sources, folder = map(pathlib.Path, sys.argv[1:])
 sys.exit(os.environ["FAIL"] == "snapshot")
 """,
     "Tests/Compatibility/write_labs.py": 'import os, sys; sys.exit(os.environ["FAIL"] == "labs")',
+    "Tests/Compatibility/write_functions.py": "",
     f"{PREVIOUS}/release.json": '{"version": "1.8.0", "committedAt": 1}',
     f"{PREVIOUS}/state.tar.gz": "",
     f"{PREVIOUS}/api.txt": "GET /v1/models\n",

@@ -406,8 +406,7 @@ def write_everything(commit: str, stack: contextlib.ExitStack) -> dict:
     write_service.add(node, addresses["service"])
     with mock.patch.dict(os.environ, cluster.environment):
         write_service.add_job(node)
-    functions = json.loads(command("globus", "register", "--config", node.configuration, "--json"))["functions"]
-    made["functions"] = {function["name"]: function["id"] for function in functions}
+    command("globus", "register", "--config", node.configuration)
     start(node, peer)
     write_jobs.write_starts(node, peer, vllm)
     write_jobs.write_jobs(node, peer, cluster)
