@@ -1,53 +1,58 @@
 /// Writes JSON (RFC 8259) incrementally and inserts commas automatically.
-public struct JSONWriter {
-    public private(set) var text = ""
+public struct JSONWriter: ~Copyable {
+    private var buffer = TextBuffer()
     private var needsComma = false
 
     public init() {}
 
+    public var text: String { buffer.text }
+
     private mutating func next() {
-        if needsComma { text += "," }
+        if needsComma { buffer.append(byte: UInt8(ascii: ",")) }
         needsComma = true
     }
 
-    public mutating func object(_ body: (inout JSONWriter) -> Void) { nest("{", "}", body) }
-    public mutating func array(_ body: (inout JSONWriter) -> Void) { nest("[", "]", body) }
-
-    private mutating func nest(_ open: String, _ close: String, _ body: (inout JSONWriter) -> Void) {
-        next()
-        text += open
-        needsComma = false
+    public mutating func object(_ body: (inout JSONWriter) -> Void) {
+        open("{")
         body(&self)
-        text += close
+        close("}")
+    }
+
+    public mutating func array(_ body: (inout JSONWriter) -> Void) {
+        open("[")
+        body(&self)
+        close("]")
+    }
+
+    mutating func open(_ bracket: StaticString) {
+        next()
+        buffer.append(bracket)
+        needsComma = false
+    }
+
+    mutating func close(_ bracket: StaticString) {
+        buffer.append(bracket)
         needsComma = true
     }
 
     public mutating func key(_ name: String) {
-        next()
-        text += jsonQuoted(name) + ":"
+        value(name)
+        buffer.append(byte: UInt8(ascii: ":"))
         needsComma = false
     }
 
     public mutating func value(_ string: String?) {
+        guard let string else { return value(json: "null") }
         next()
-        text += jsonQuoted(string)
+        buffer.append(json: string)
     }
 
-    public mutating func value(_ number: Int?) {
-        next()
-        text += number.map { String($0) } ?? "null"
-    }
+    public mutating func value(_ number: Int?) { value(json: number.map { String($0) } ?? "null") }
 
-    public mutating func value(_ number: UInt64?) {
-        next()
-        text += number.map { String($0) } ?? "null"
-    }
+    public mutating func value(_ number: UInt64?) { value(json: number.map { String($0) } ?? "null") }
 
     /// Writes a number rounded to six decimals. Non-finite values become `null`.
-    public mutating func value(_ number: Double?) {
-        next()
-        text += number.map(Self.number) ?? "null"
-    }
+    public mutating func value(_ number: Double?) { value(json: number.map(Self.number) ?? "null") }
 
     public static func number(_ number: Double) -> String {
         guard number.isFinite, number.magnitude < 1e15 else { return "null" }
@@ -55,15 +60,12 @@ public struct JSONWriter {
         return rounded == rounded.rounded() ? String(Int64(rounded)) : String(rounded)
     }
 
-    public mutating func value(_ truth: Bool?) {
-        next()
-        text += truth.map { $0 ? "true" : "false" } ?? "null"
-    }
+    public mutating func value(_ truth: Bool?) { value(json: truth.map { String($0) } ?? "null") }
 
     /// - Parameter json: an encoded value, written verbatim.
     public mutating func value(json: String) {
         next()
-        text += json
+        buffer.append(json)
     }
 
     public mutating func field(_ name: String, _ string: String?) {
