@@ -165,6 +165,11 @@ package final class HTTPCall: Call {
         } catch { throw APIError(error) }
     }
 
+    /// Responds with a value of the type that the route's description names.
+    package func respond(_ value: some Encodable, status: Int = 200) async {
+        await json(JSONWriter.text(of: value), status: status)
+    }
+
     package func json(_ text: String, status: Int = 200) async {
         await exchange.respond(status: status, contentType: "application/json", body: text) {
             $0.field("Cache-Control", "no-store")

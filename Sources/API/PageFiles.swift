@@ -62,14 +62,17 @@ extension NodeAPI {
         guard let keys else { throw APIError(404, code: "keys_disabled", "this node has no API keys") }
         let session = try await keys.openSession(for: caller, nowSeconds: wallSeconds())
         await shareChanges()
-        await call.json(
-            JSONWriter.object {
-                $0.field("token", session.token)
-                $0.field("expiresAt", Timestamp.text(seconds: session.expiresAt))
-            }, status: 201)
+        await call.respond(SessionResponse(token: session.token, expiresAt: session.expiresAt), status: 201)
     }
 }
 
-extension Schema {
-    package static let pageSession: Schema = ["token": .text, "expiresAt": .time]
+/// The access token of the users' page.
+package struct SessionResponse: Codable {
+    var token: String
+    @Time var expiresAt: String
+
+    package init(token: String, expiresAt: UInt64) {
+        self.token = token
+        self.expiresAt = Timestamp.text(seconds: expiresAt)
+    }
 }

@@ -8,11 +8,29 @@ import Storage
 import Transport
 
 /// Where policy allows one user's requests for one model to run, and why not elsewhere, regardless of the sites' current state.
-package struct PolicyReport {
-    private let model: String
-    private let needs: RequestNeeds
-    private let verdicts: [PolicyVerdict]
-    private let dataPolicy: DataPolicy
+package struct PolicyReport: Codable {
+    /// The decision for one candidate.
+    package struct Site: Codable {
+        package var site: String
+        package var node: String
+        package var allowed: Bool
+        package var reason: String
+        @OneOf<ModelState> var state: String
+        @OneOfOrNull<DataPath> package var path: String?
+        var viaPeer: Bool
+        package var dataClasses: [String]
+        package var highAssurance: Bool
+        var api: String?
+    }
+
+    package var model: String
+    package var user: String?
+    package var allowed: Bool
+    package var dataClasses: [String]
+    var paths: [String]?
+    package var residency: [String]?
+    var knownDataClasses: [String]
+    package var sites: [Site]
 
     /// - Parameters:
     ///   - needs: includes the user and their data's requirements.
@@ -23,63 +41,27 @@ package struct PolicyReport {
         known: DataPolicy
     ) {
         self.model = model
-        self.needs = needs
-        dataPolicy = known
-        verdicts = candidates.map { PolicyVerdict(of: $0, needs, choice, entryRefusal: entryRefusal) }
-    }
-
-    /// The response to `GET /v1/policy`.
-    package var json: String {
-        JSONWriter.object { root in
-            root.field("model", model)
-            root.field("user", needs.user?.identity.username)
-            root.field("allowed", verdicts.contains(where: \.isAllowed))
-            root.field("dataClasses", needs.data.classes)
-            root.field("paths", orNull: needs.data.paths?.names)
-            root.field("residency", orNull: needs.data.sites?.sorted())
-            root.field("knownDataClasses", dataPolicy.classes.map(\.name).sorted())
-            root.array("sites") { list in for verdict in verdicts { verdict.write(to: &list) } }
+        user = needs.user?.identity.username
+        sites = candidates.map {
+            Site($0, refusal: entryRefusal?.description ?? choice.policyExclusion(of: $0, for: needs)?.description)
         }
+        allowed = sites.contains(where: \.allowed)
+        dataClasses = needs.data.classes
+        paths = needs.data.paths?.names
+        residency = needs.data.sites?.sorted()
+        knownDataClasses = known.classes.map(\.name).sorted()
     }
 }
 
-/// The policy decision for one candidate that could run a request.
-struct PolicyVerdict {
-    let candidate: Candidate
-    let refusal: String?
-
-    var isAllowed: Bool { refusal == nil }
-
-    /// - Parameter entryRefusal: the refusal by this node's own entry rules, if any.
-    init(of candidate: Candidate, _ needs: RequestNeeds, _ choice: Choice, entryRefusal: AccessRefusal?) {
-        self.candidate = candidate
-        if let entryRefusal {
-            refusal = entryRefusal.description
-        } else {
-            refusal = choice.policyExclusion(of: candidate, for: needs)?.description
-        }
-    }
-
-    /// A human-readable explanation.
-    var reason: String {
-        if let refusal { return refusal }
-        let path = candidate.variant.path?.phrase ?? "takes a path that its site does not disclose"
-        return "a request there \(path)" + (candidate.isRemote ? ", through the mesh" : "")
-    }
-
-    func write(to list: inout JSONWriter) {
-        list.object {
-            $0.field("site", candidate.node.siteName)
-            $0.field("node", candidate.node.node)
-            $0.field("allowed", isAllowed)
-            $0.field("reason", reason)
-            $0.field("state", candidate.state.rawValue)
-            $0.field("path", candidate.variant.path?.rawValue)
-            $0.field("viaPeer", candidate.isRemote)
-            $0.field("dataClasses", candidate.variant.dataClasses)
-            $0.field("highAssurance", candidate.variant.highAssurance)
-            $0.field("api", candidate.api)
-        }
+extension PolicyReport.Site {
+    fileprivate init(_ candidate: Candidate, refusal: String?) {
+        let variant = candidate.variant
+        let path = variant.path?.phrase ?? "takes a path that its site does not disclose"
+        let reason = refusal ?? "a request there \(path)" + (candidate.isRemote ? ", through the mesh" : "")
+        self.init(
+            site: candidate.node.siteName, node: candidate.node.node, allowed: refusal == nil, reason: reason,
+            state: candidate.state.rawValue, path: variant.path?.rawValue, viaPeer: candidate.isRemote,
+            dataClasses: variant.dataClasses, highAssurance: variant.highAssurance, api: candidate.api)
     }
 }
 

@@ -101,13 +101,6 @@ extension NodeAPI {
         }
     }
 
-    /// Writes what anyone may know of a model at a site. The public status of the users' page shows it too.
-    package func describeSite(_ site: String, _ candidates: [Candidate], _ writer: inout JSONWriter) {
-        writer.field("site", site)
-        writer.field("state", candidates.bestState.rawValue)
-        writer.field(of: meshState.view.mesh.maintenance(ofAll: candidates.map(\.node)))
-    }
-
     /// Writes the start that a request would wait for, if there is one.
     private func describeStart(_ routes: ModelRoutes, _ needs: RequestNeeds, _ writer: inout JSONWriter) {
         guard let start = meshState.expectedStart(needs, routes) else { return }
@@ -153,7 +146,9 @@ extension NodeAPI {
                 // Users see all nodes of a site as one entry.
                 for (site, candidates) in usable.bySite {
                     list.object {
-                        describeSite(site, candidates, &$0)
+                        $0.field("site", site)
+                        $0.field("state", candidates.bestState.rawValue)
+                        $0.field(of: meshState.view.mesh.maintenance(ofAll: candidates.map(\.node)))
                         $0.field("data_classes", dataClasses(of: candidates, needs))
                         $0.field("data_paths", Set(candidates.compactMap(\.variant.path)).sorted().map(\.rawValue))
                         $0.fields(of: candidates.retirement)

@@ -185,9 +185,6 @@ extension [Candidate] {
 }
 
 extension Retirement {
-    /// `2027-03-01`, in UTC.
-    var day: String { String(Timestamp.text(seconds: at).prefix(10)) }
-
     /// RFC 9745, RFC 8594 and RFC 5829.
     package func write(to sink: any ResponseSink) {
         sink.field("Deprecation", "@\(at)")
@@ -210,10 +207,6 @@ extension JSONWriter {
 
     /// Writes nothing if none is announced.
     package mutating func field(of maintenance: Maintenance?) {
-        guard let maintenance else { return }
-        object("maintenance") {
-            $0.field("from", Timestamp.text(seconds: maintenance.from))
-            $0.field("until", maintenance.until.map { Timestamp.text(seconds: $0) })
-        }
+        if let maintenance { field("maintenance", encoding: AnnouncedMaintenance(maintenance)) }
     }
 }

@@ -1,3 +1,4 @@
+import APITypes
 import Base
 import Gossip
 import OperatingSystem
@@ -107,13 +108,12 @@ extension Schema {
         writer.array(keyword) { list in for schema in schemas { schema.write(to: &list) } }
     }
 
-    private var isOptional: Bool { if case .optional = self { true } else { false } }
+    var isOptional: Bool { if case .optional = self { true } else { false } }
 }
 
 /// Response schemas. Unknown values are null, with the key present.
 extension Schema {
     package static let modelState = Schema.enumeration(ModelState.self)
-    package static let nodeState = Schema.enumeration(NodeState.self)
 
     package static let model: Schema = [
         "id": .text, "object": .text, "created": .integer, "owned_by": .text, "state": modelState,
@@ -126,7 +126,7 @@ extension Schema {
         "start": .optional(["site": .text, "in_progress": .boolean, "eta_seconds": .maybe(.number), "job": .maybe(.text)]),
         "sites": [
             [
-                "maintenance": maintenance,
+                "maintenance": .optional(.of(AnnouncedMaintenance.self)),
                 "site": .text, "state": modelState, "data_classes": [.text], "data_paths": [.enumeration(DataPath.self)],
                 "retires": .maybe(.text),
                 "successor": .maybe(.text),
@@ -134,28 +134,13 @@ extension Schema {
         ],
     ]
 
-    package static let maintenance = Schema.optional(["from": .time, "until": .maybe(.time)])
-
-    package static let seen: Schema = [
-        "site": .text, "node": .text, "state": modelState, "score": .maybe(.number), "ageSeconds": .maybe(.number),
-        "excluded": .maybe(.text), "expectedSeconds": .maybe(.number), "wait": .optional(.maybe(expectedWait)),
-    ]
-
-    private static let expectedWait: Schema = [
-        "distanceSeconds": .number, "slotSeconds": .number, "promptsSeconds": .number, "readingSeconds": .number,
-        "runningSeconds": .number, "lateSeconds": .number, "cachedTokens": .integer,
-    ]
-
     package static let receipt: Schema = [
         "id": .integer, "requestId": .text, "at": .time, "model": .text, "user": .text, "entry": .text,
         "site": .maybe(.text),
         "reason": .maybe(.enumeration(RouteReason.self)), "tries": .integer, "bounces": .integer, "outcome": .text,
-        "candidates": [seen], "decision": .optional(.anything), "idempotency": .optional(.word(["node"])),
-        "usage": .optional([
-            "milliseconds": .integer, "inputTokens": .integer, "outputTokens": .integer, "estimated": .boolean,
-        ]),
+        "candidates": [.of(Receipt.Seen.self)], "decision": .optional(.anything), "idempotency": .optional(.word(["node"])),
+        "usage": .optional(.of(Receipt.Usage.self)),
     ]
-
 }
 
 extension JSONWriter {

@@ -20,15 +20,13 @@ extension AccessCapability {
                         schema: .integer),
                     .init(name: "limit", text: "maximum number of entries; default 100", schema: .count(1...1000)),
                 ],
-                response: ["head": .chainHead([]), "entries": [.auditEntry]]))
+                response: .of(AuditPage.self)))
         registry.route(
             "auditWitnesses", .get, "/mesh/audit/witnesses", role: .viewer, handler: auditWitnesses,
             .init(
                 .operators, "Audit log heads reported by other nodes",
                 query: [.init(name: "site", text: "only this site"), .init(name: "node", text: "only this node")],
-                response: [
-                    "witness": .text, "heads": [.chainHead([("site", .text), ("node", .text), ("heardAt", .time)])],
-                ]))
+                response: .of(AuditWitnessList.self)))
     }
 
     /// Maximum number of entries or heads in one response.
@@ -44,11 +42,7 @@ extension AccessCapability {
         do throws(StorageError) {
             found = try await audit.entries(after: after, limit: Int(limit))
         } catch { throw storageUnavailable(error) }
-        await call.json(
-            JSONWriter.object { root in
-                root.object("head") { describe(head, &$0) }
-                root.objects("entries", found) { describe($1, &$0) }
-            })
+        await call.respond(AuditPage(head: head, entries: found))
     }
 
     /// `GET /mesh/audit/witnesses?site=S&node=N`: the audit log heads that other nodes have reported. All stored heads of one node fit in one
@@ -59,33 +53,7 @@ extension AccessCapability {
             found = try await audit.witnesses(
                 site: call.exchange.query("site"), node: call.exchange.query("node"), limit: Self.maxAuditItems)
         } catch { throw storageUnavailable(error) }
-        await call.json(
-            JSONWriter.object { root in
-                root.field("witness", "\(meshState.me)")
-                root.objects("heads", found) { item, witness in
-                    item.field("site", witness.site)
-                    item.field("node", witness.node)
-                    describe(witness.head, &item)
-                    item.field("heardAt", Timestamp.text(seconds: witness.lastContactAt / 1000))
-                }
-            })
-    }
-
-    private func describe(_ head: ChainHead, _ writer: inout JSONWriter) {
-        writer.field("sequence", head.sequence)
-        writer.field("hash", head.hash.hex)
-    }
-
-    private func describe(_ entry: AuditEntry, _ writer: inout JSONWriter) {
-        writer.field("sequence", entry.sequence)
-        writer.field("at", Timestamp.text(milliseconds: entry.at))
-        writer.field("firstAt", Timestamp.text(milliseconds: entry.firstAt))
-        writer.field("count", entry.count)
-        writer.field("kind", entry.kind)
-        writer.field("actor", entry.actor)
-        writer.field("subject", entry.subject)
-        writer.field("detail", entry.detail)
-        writer.field("hash", entry.hash.hex)
+        await call.respond(AuditWitnessList(witness: "\(meshState.me)", heads: found))
     }
 
     private func integerParameter(_ name: String, _ call: HTTPCall, _ allowed: ClosedRange<UInt64>) throws(APIError)
@@ -105,16 +73,5 @@ extension AccessCapability {
         return APIError(
             503, type: "server_error", code: "storage_unavailable", "the audit log is temporarily unavailable",
             retryAfterSeconds: 5)
-    }
-}
-
-extension Schema {
-    fileprivate static let auditEntry = chainHead([
-        ("at", .time), ("firstAt", .time), ("count", .integer), ("kind", .text), ("actor", .text), ("subject", .text),
-        ("detail", .text),
-    ])
-
-    fileprivate static func chainHead(_ more: [(String, Schema)]) -> Schema {
-        .object([("sequence", .integer), ("hash", .text)] + more)
     }
 }

@@ -12,13 +12,13 @@ extension AccessCapability {
     func registerPolicy(in registry: inout Registry) {
         registry.route(
             "policy", .get, "/v1/policy", role: .user, handler: explainPolicy,
-            .init(.policy, "Where your requests for a model may run", query: .policy, response: .policy))
+            .init(.policy, "Where your requests for a model may run", query: .policy, response: .of(PolicyReport.self)))
         registry.route(
             "meshPolicy", .get, "/mesh/policy", role: .viewer, handler: explainPolicyOfAnother,
             .init(
                 .policy, "Where a given user's requests for a model may run",
                 query: .described(by: "as", isRequired: true) + .policy,
-                response: .policy))
+                response: .of(PolicyReport.self)))
     }
 
     /// `GET /v1/policy?model=M[&data_class=C]`: where the caller's requests may run, without sending one.
@@ -61,14 +61,6 @@ extension AccessCapability {
         let report = PolicyReport(
             model: routes.id, candidates: routes.candidates.filter { needs.sites?.contains($0.node.siteName) ?? true },
             needs: needs, choice: meshState.choice, entryRefusal: entryRefusal, known: api.settings.data)
-        await call.json(report.json)
+        await call.respond(report)
     }
-}
-
-extension Schema {
-    fileprivate static let policy: Schema = [
-        "model": .text, "user": .maybe(.text), "allowed": .boolean, "dataClasses": [.text], "paths": .maybe([.text]),
-        "residency": .maybe([.text]), "knownDataClasses": [.text],
-        "sites": [["site": .text, "node": .text, "allowed": .boolean, "reason": .text, "state": modelState]],
-    ]
 }

@@ -17,7 +17,7 @@ extension AccessCapability {
             "users", .get, "/mesh/users", role: .operate, handler: listUsers,
             .init(
                 .operators, "List the people who were added to this node",
-                response: ["users": [.user], "replicasAway": .replicasAway]))
+                response: .of(Replicated<UserList>.self)))
         registry.route(
             "users", .post, "/mesh/users", role: .operate, handler: addUser,
             .init(
@@ -25,20 +25,20 @@ extension AccessCapability {
                 text: "The response has a login link that works once or, with `key`, an API key.",
                 body: .init(
                     schema: .object([("name", .line(LocalUser.maxNameBytes))] + Schema.wayIn), example: #"{"name":"alice"}"#),
-                response: .invitation, status: 201))
+                response: .of(Replicated<UserInvitation>.self), status: 201))
         registry.route(
             "userLink", .post, "/mesh/users/{name}/link", role: .operate, handler: linkUser,
             .init(
                 .operators, "Make another login link or API key for a person",
                 text: "A new login link replaces an unused one. `logOut` ends the logins of the person's browsers.",
                 body: .init(schema: .object(Schema.wayIn + [("logOut", .optional(.boolean))]), example: "{}"),
-                response: .invitation, status: 201))
+                response: .of(Replicated<UserInvitation>.self), status: 201))
         registry.route(
             "user", .delete, "/mesh/users/{name}", role: .operate, handler: removeUser,
             .init(
                 .operators, "Remove a person",
                 text: "Their keys, logins, requests and batches end. Their data stays until a purge.",
-                response: ["name": .text, "revokedKeys": .integer, "replicasAway": .replicasAway]))
+                response: .of(Replicated<UserRemoval>.self)))
     }
 
     private var users: UserStore { access.users }
@@ -48,22 +48,16 @@ extension AccessCapability {
         let now = wallSeconds()
         let secrets = users.secrets(nowSeconds: now)
         let keys = Dictionary(grouping: access.keys.list(of: nil), by: \.owner.subject)
-        await call.json(
-            JSONWriter.object { root in
-                root.objects("users", users.all) { item, user in
-                    let (ownKeys, ownSecrets) = (keys[user.identity.subject] ?? [], secrets[user.id] ?? [])
-                    let lastUse = ownKeys.map(\.used.lastUsedAt).filter { $0 > 0 }.max()
-                    item.field("name", user.name)
-                    item.field("createdAt", Timestamp.text(seconds: user.createdAt))
-                    item.field("createdBy", user.createdBy)
-                    item.field("keys", ownKeys.count { now < $0.expiresAt })
-                    item.field("keyLastUsedAt", lastUse.map { Timestamp.text(seconds: $0) })
-                    item.field("logins", ownSecrets.count { $0.kind == .login })
-                    item.field(
-                        "linkExpiresAt", ownSecrets.first { $0.kind == .link }.map { Timestamp.text(seconds: $0.expiresAt) })
-                }
-                root.field(replicasAway: away)
-            })
+        let rows = users.all.map { user in
+            let (ownKeys, ownSecrets) = (keys[user.identity.subject] ?? [], secrets[user.id] ?? [])
+            var row = UserList.User(name: user.name, createdAt: user.createdAt, createdBy: user.createdBy)
+            row.keys = ownKeys.count { now < $0.expiresAt }
+            row.keyLastUsedAt = ownKeys.map(\.used.lastUsedAt).filter { $0 > 0 }.max().map { Timestamp.text(seconds: $0) }
+            row.logins = ownSecrets.count { $0.kind == .login }
+            row.linkExpiresAt = ownSecrets.first { $0.kind == .link }.map { Timestamp.text(seconds: $0.expiresAt) }
+            return row
+        }
+        await call.respond(Replicated(UserList(users: rows), away: away))
     }
 
     private func addUser(_ call: HTTPCall) async throws(APIError) {
@@ -102,12 +96,7 @@ extension AccessCapability {
         let keys = access.keys.list(of: user.identity.subject)
         await endWork(of: user, by: call.actor)
         let away = await api.shareChanges()
-        await call.json(
-            JSONWriter.object {
-                $0.field("name", user.name)
-                $0.field("revokedKeys", keys.count)
-                $0.field(replicasAway: away)
-            })
+        await call.respond(Replicated(UserRemoval(name: user.name, revokedKeys: keys.count), away: away))
     }
 
     /// Records that a user was removed, and ends their batches, requests and keys.
@@ -184,18 +173,12 @@ extension AccessCapability {
                 .operator, actor: call.actor, subject: "user \(user.name)",
                 detail: "link made, until \(Timestamp.text(seconds: expiresAt))")
         }
-        let away = await api.shareChanges()
-        await call.json(
-            JSONWriter.object {
-                $0.field("name", user.name)
-                $0.field("link", link)
-                $0.field("key", key)
-                $0.field("expiresAt", Timestamp.text(seconds: expiresAt))
-                $0.field("api", api.url)
-                $0.field(certificate: api.root(for: WebAddress(api.url)?.host))
-                $0.field("warnings", warnings)
-                $0.field(replicasAway: away)
-            }, status: 201)
+        var invitation = UserInvitation(name: user.name, expiresAt: expiresAt, api: api.url)
+        invitation.link = link
+        invitation.key = key
+        invitation.certificate = api.root(for: WebAddress(api.url)?.host)
+        invitation.warnings = warnings
+        await call.respond(Replicated(invitation, away: await api.shareChanges()), status: 201)
     }
 
     // MARK: Rules
@@ -229,15 +212,5 @@ extension Schema {
 
     fileprivate static let wayIn: [(String, Schema)] = [
         ("key", .optional(.boolean)), ("expiresInSeconds", .optional(.maybe(.seconds(linkSecondsRange)))),
-    ]
-
-    fileprivate static let invitation: Schema = [
-        "name": .text, "link": .maybe(.text), "key": .maybe(.text), "expiresAt": .time, "api": .text,
-        "certificate": certificate, "warnings": [.text], "replicasAway": .replicasAway,
-    ]
-
-    fileprivate static let user: Schema = [
-        "name": .text, "createdAt": .time, "createdBy": .text, "keys": .integer, "keyLastUsedAt": .maybe(.time),
-        "logins": .integer, "linkExpiresAt": .maybe(.time),
     ]
 }

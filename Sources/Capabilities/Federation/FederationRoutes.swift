@@ -2,6 +2,7 @@ import API
 import APITypes
 import Base
 import Configuration
+import Membership
 import NodeCore
 import OperatingSystem
 import Storage
@@ -12,7 +13,7 @@ extension FederationCapability {
     func registerFederation(in registry: inout Registry) {
         registry.route(
             "federation", .get, "/mesh/federation", role: .viewer, handler: showFederation,
-            .init(.federation, "Roots, members, admissions and revocations", response: .federation))
+            .init(.federation, "Roots, members, admissions and revocations", response: .of(FederationResponse.self)))
         registry.route(
             "federationStatements", .post, "/mesh/federation/statements", role: .operate, handler: submitStatements,
             .init(
@@ -28,9 +29,7 @@ extension FederationCapability {
                 response: ["revoked": .boolean, "site": .text, "node": .maybe(.text)]))
         registry.route(
             "federationRenew", .post, "/mesh/federation/renew", role: .operate, handler: renewCertificate,
-            .init(
-                .federation, "Renew this node's certificate now",
-                response: ["renewed": .boolean, "issuedBy": .text, "certificateExpires": .time]))
+            .init(.federation, "Renew this node's certificate now", response: .of(RenewalResponse.self)))
         registry.route(
             "federationReach", .post, "/mesh/federation/reach", role: .operate, handler: reachNode,
             .init(
@@ -52,7 +51,7 @@ extension FederationCapability {
 
     /// `GET /mesh/federation`.
     func showFederation(_ call: HTTPCall) async throws(APIError) {
-        await call.json(await trustService.describeFederation())
+        await call.respond(await trustService.describeFederation())
     }
 
     /// `POST /mesh/federation/statements`: signed statements, one per line.
@@ -104,21 +103,6 @@ extension FederationCapability {
     func renewCertificate(_ call: HTTPCall) async throws(APIError) {
         let renewed = try await trustService.renewCertificate()
         log.info("renewal of this node's certificate by \(call.actor)")
-        await call.json(
-            JSONWriter.object {
-                $0.field("renewed", true)
-                $0.field("issuedBy", renewed.issuedBy)
-                $0.field("certificateExpires", Timestamp.text(seconds: renewed.expires))
-            })
+        await call.respond(renewed)
     }
-}
-
-extension Schema {
-    fileprivate static let federation: Schema = [
-        "federation": .text, "at": .time, "self": ["site": .text, "node": .text, "revoked": .maybe(.text)], "ledger": .text,
-        "bundle": ["serial": .integer, "renewBefore": .maybe(.time), "roots": [.anything]],
-        "members": [["site": .text, "node": .text, "state": nodeState, "certificateExpires": .maybe(.time)]],
-        "admissions": [["site": .text, "domains": [.text]]],
-        "revocations": [["site": .text, "node": .maybe(.text), "revokedAt": .time, "reason": .text]], "statements": [.text],
-    ]
 }

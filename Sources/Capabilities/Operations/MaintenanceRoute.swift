@@ -28,7 +28,8 @@ extension OperationsCapability {
                     "It replaces an earlier announcement. Without `from` it begins now; without `until` it lasts until `/mesh/undrain`.",
                 body: .init(
                     schema: ["from": .optional(.text), "until": .optional(.text)],
-                    example: #"{"from":"2099-01-12T06:00:00Z","until":"2099-01-12T18:00:00Z"}"#), response: .draining))
+                    example: #"{"from":"2099-01-12T06:00:00Z","until":"2099-01-12T18:00:00Z"}"#),
+                response: .of(DrainStatus.self)))
     }
 
     func restoreMaintenance() {

@@ -26,13 +26,15 @@ extension OperationsCapability {
                 ]))
         registry.route(
             "drain", .get, "/mesh/drain", role: .operate, handler: showDraining,
-            .init(.operators, "Whether this node is draining, and how many requests are in flight", response: .draining))
+            .init(
+                .operators, "Whether this node is draining, and how many requests are in flight",
+                response: .of(DrainStatus.self)))
         registry.route(
             "drain", .post, "/mesh/drain", role: .operate, handler: drain,
-            .init(.operators, "Drain this node: the mesh stops routing requests to it", response: .draining))
+            .init(.operators, "Drain this node: the mesh stops routing requests to it", response: .of(DrainStatus.self)))
         registry.route(
             "undrain", .post, "/mesh/undrain", role: .operate, handler: undrain,
-            .init(.operators, "Stop draining, and withdraw any announced maintenance", response: .draining))
+            .init(.operators, "Stop draining, and withdraw any announced maintenance", response: .of(DrainStatus.self)))
         registry.route(
             "logLevel", .get, "/mesh/log-level", role: .operate, handler: logLevel,
             .init(.operators, "Get the log level", response: ["level": .logLevel]))
@@ -73,12 +75,7 @@ extension OperationsCapability {
     func showDraining(_ call: HTTPCall) async {
         let identity = await mesh.identity
         let others = meshState.counters.runningForOthers.load(ordering: .relaxed)
-        await call.json(
-            JSONWriter.object {
-                $0.field("draining", identity.draining)
-                $0.field("inFlight", max(0, api.inFlightCount - 1) + max(0, others))
-                $0.field(of: identity.maintenance)
-            })
+        await call.respond(DrainStatus(identity, inFlight: max(0, api.inFlightCount - 1) + max(0, others)))
     }
 
     private struct LogLevelRequest: Decodable {
@@ -108,6 +105,5 @@ extension OperationsCapability {
 }
 
 extension Schema {
-    static let draining: Schema = ["draining": .boolean, "inFlight": .integer, "maintenance": maintenance]
     fileprivate static let logLevel = Schema.word(LogLevel.allCases.map(\.name))
 }

@@ -28,13 +28,13 @@ package struct QuotasCapability: Capability {
                 .mesh, "Quota usage, fullest first",
                 text:
                     "Lists up to 500 quotas that this node has used, lent or borrowed in the current minute, day or month.",
-                response: .quotas))
+                response: .of(QuotaList.self)))
         registry.route(
             "ownQuotas", .get, "/v1/quotas", role: .user, handler: showOwnQuotas,
             .init(
                 .models, "What is left of your limits at this node",
                 text: "`window` is null for a limit on concurrent requests, and `rule` for a key's own limit.",
-                response: .ownQuotas))
+                response: .of(OwnQuotas.self)))
         registry.peerRoutes += [service.route(node.trust), service.ledger.monthRoute]
         registry.replicas.answer(Self.inFlight) { query, _ in meshState.quotas?.answer(query) }
         registry.metrics.append(addMetrics)
@@ -59,11 +59,7 @@ package struct QuotasCapability: Capability {
 
     /// `GET /mesh/quotas`: quota usage at this node, fullest first.
     private func showQuotas(_ call: HTTPCall) async {
-        await call.json(
-            JSONWriter.object { root in
-                root.field("at", Timestamp.now)
-                root.objects("quotas", service.ledger.reports(atMost: Self.maxQuotas)) { describe($1, &$0) }
-            })
+        await call.respond(QuotaList(quotas: service.ledger.reports(atMost: Self.maxQuotas).map(describe)))
     }
 
     /// The name of a user who is counted by an identifier.
@@ -74,20 +70,12 @@ package struct QuotasCapability: Capability {
         return meshState.blocks.names.latestName(of: person)
     }
 
-    private func describe(_ report: QuotaReport, _ writer: inout JSONWriter) {
-        let count = report.count
-        writer.field("rule", count.quota.key.rule)
-        writer.field("subject", count.quota.key.subject)
-        if let name = name(ofSubject: count.quota.key.subject) { writer.field("name", name) }
-        writer.field("unit", count.quota.key.unit.rawValue)
-        writer.field("window", count.quota.key.window.rawValue)
-        writer.field("limit", report.status.limit)
-        writer.field("remaining", report.status.remaining)
-        writer.field("taken", count.taken)
-        writer.field("borrowed", count.borrowed)
-        writer.field("lent", count.lent)
-        writer.field("resetSeconds", report.status.resetSeconds)
-        writer.field("shared", count.quota.isShared)
+    private func describe(_ report: QuotaReport) -> QuotaList.Row {
+        let (count, key, status) = (report.count, report.count.quota.key, report.status)
+        return QuotaList.Row(
+            rule: key.rule, subject: key.subject, name: name(ofSubject: key.subject), unit: key.unit, window: key.window,
+            limit: status.limit, remaining: status.remaining, taken: count.taken, borrowed: count.borrowed, lent: count.lent,
+            resetSeconds: status.resetSeconds, shared: count.quota.isShared)
     }
 
     /// `GET /v1/quotas`: the limits that apply to the caller, used or not.
@@ -102,21 +90,13 @@ package struct QuotasCapability: Capability {
             projects: api.projects?.membership(of: identity).names ?? [],
             models: view.models.filter { view.routes[$0].map { api.mayUse($0, needs, caller) } ?? false },
             now: mesh_realtime_ns() / 1_000_000)
-        await call.json(
-            JSONWriter.object { root in
-                root.objects("quotas", allowances ?? []) { item, allowance in
-                    item.field("rule", allowance.rule)
-                    item.field("subject", allowance.subject)
-                    item.field("key", allowance.key)
-                    item.field("models", allowance.models)
-                    item.field("unit", allowance.unit.rawValue)
-                    item.field("window", allowance.window?.rawValue)
-                    item.field("limit", allowance.status.limit)
-                    item.field("remaining", max(0, allowance.status.remaining))
-                    item.field("resetSeconds", allowance.status.resetSeconds)
-                    item.field("cachedTokenWeight", allowance.cachedTokenWeight)
-                }
-            })
+        let rows = (allowances ?? []).map {
+            OwnQuotas.Row(
+                rule: $0.rule, subject: $0.subject, key: $0.key, models: $0.models, unit: $0.unit, window: $0.window,
+                limit: $0.status.limit, remaining: max(0, $0.status.remaining), resetSeconds: $0.status.resetSeconds,
+                cachedTokenWeight: $0.cachedTokenWeight)
+        }
+        await call.respond(OwnQuotas(quotas: rows))
     }
 
     /// Adds the metrics of quota rejections and of leases between nodes.
@@ -140,27 +120,39 @@ package struct QuotasCapability: Capability {
     }
 }
 
-extension Schema {
-    fileprivate static let ownQuotas: Schema = [
-        "quotas": [
-            [
-                "rule": .maybe(.text), "subject": .text, "key": .maybe(.text), "models": [.text],
-                "unit": .word(["requests", "tokens"]), "window": .maybe(.enumeration(QuotaKey.Window.self)),
-                "limit": .integer,
-                "remaining": .integer, "resetSeconds": .number, "cachedTokenWeight": .number,
-            ]
-        ]
-    ]
+private struct QuotaList: Codable {
+    struct Row: Codable {
+        var rule: String
+        var subject: String
+        @Omitted var name: String?
+        var unit: QuotaKey.Unit
+        var window: QuotaKey.Window
+        var limit: Int
+        var remaining: Int
+        var taken: Int
+        var borrowed: Int
+        var lent: Int
+        var resetSeconds: Double
+        var shared: Bool
+    }
 
-    fileprivate static let quotas: Schema = [
-        "at": .time,
-        "quotas": [
-            [
-                "rule": .text, "subject": .text, "name": .optional(.text), "unit": .word(["requests", "tokens"]),
-                "window": .enumeration(QuotaKey.Window.self), "limit": .integer, "remaining": .integer, "taken": .integer,
-                "borrowed": .integer, "lent": .integer,
-                "resetSeconds": .number, "shared": .boolean,
-            ]
-        ],
-    ]
+    @Time var at = Timestamp.now
+    var quotas: [Row]
+}
+
+private struct OwnQuotas: Codable {
+    struct Row: Codable {
+        var rule: String?
+        var subject: String
+        var key: String?
+        var models: [String]
+        var unit: QuotaKey.Unit
+        var window: QuotaKey.Window?
+        var limit: Int
+        var remaining: Int
+        var resetSeconds: Double
+        var cachedTokenWeight: Double
+    }
+
+    var quotas: [Row]
 }

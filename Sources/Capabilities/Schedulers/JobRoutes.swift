@@ -15,34 +15,11 @@ import Trust
 /// What operators see of jobs, and do with them.
 extension JobsCapability {
     func registerRoutes(in registry: inout Registry) {
-        let job: Schema = [
-            "id": .maybe(.text), "name": .text, "state": .enumeration(Job.State.self), "reason": .text,
-            "detail": .maybe(.text),
-            "hosts": .maybe(.text), "nodes": .integer, "submitted": .maybe(.time), "startsInSeconds": .maybe(.integer),
-            "secondsLeft": .maybe(.integer), "running": .maybe(.integer), "slots": .maybe(.integer), "nodeHours": .number,
-            "forOtherSites": .boolean, "purpose": .maybe(.text), "gpus": .maybe(.integer), "gpuHours": .number,
-            "foundGpus": .maybe(.integer), "faultyGpus": [.integer],
-            "avoidedHosts": [["hosts": .text, "reason": .maybe(.text), "secondsLeft": .integer]],
-        ]
-        let problem: Schema = [
-            "kind": .enumeration(JobProblem.Kind.self), "job": .maybe(.text), "what": .text, "advice": .text,
-        ]
-        let model: Schema = [
-            "id": .text, "scheduler": .enumeration(SchedulerAccess.Kind.self), "schedulerError": .maybe(.text),
-            "state": .maybe(.modelState), "stateReason": .maybe(.text), "wanted": .integer, "max": .integer,
-            "pausedSeconds": .integer, "otherSitesNodeHours": .number, "otherSitesGpuHours": .number, "jobs": [job],
-            "wantedReason": .maybe(.text), "problems": [problem], "sharedJob": .maybe(.text),
-        ]
-        let sharedJob: Schema = [
-            "name": .text, "scheduler": .enumeration(SchedulerAccess.Kind.self), "schedulerError": .maybe(.text),
-            "wanted": .integer, "wantedReason": .maybe(.text), "max": .integer, "pausedSeconds": .integer, "jobs": [job],
-            "problems": [problem], "gpus": .integer, "turns": [SharedJobView.turn], "waiting": [SharedJobView.waiter],
-        ]
         registry.route(
             "jobs", .get, "/mesh/jobs", role: .viewer, handler: listJobs,
             .init(
                 .node, "The jobs of this node's models and its shared jobs, with the latest that have ended",
-                response: ["models": [model], "sharedJobs": [sharedJob]]))
+                response: .of(JobsResponse.self)))
         registry.route(
             "job_log", .get, "/mesh/jobs/log", role: .operate, handler: showLog,
             .init(
@@ -68,46 +45,21 @@ extension JobsCapability {
         let now = JobClock.now
         let states = models.map { model in (id: model.id, sharedJob: model.sharedJob, state: model.state.withLock { $0 }) }
         let ofModels = states.filter { $0.sharedJob == nil }
-        await call.json(
-            JSONWriter.object { root in
-                root.objects("models", ofModels) { item, model in
-                    let (planner, variant) = (model.state.planner, model.state.entry?.model.variant)
-                    item.field("id", model.id)
-                    item.field("sharedJob", model.state.access.sharedJob)
-                    item.field("state", variant?.state.rawValue)
-                    item.field("stateReason", variant?.stateReason)
-                    item.field("otherSitesNodeHours", planner.memory.guestHours.nodes)
-                    item.field("otherSitesGpuHours", planner.memory.guestHours.gpus)
-                    Self.writePlan(of: model.state, to: &item, now: now)
-                }
-                root.objects("sharedJobs", states.filter { $0.sharedJob != nil }) { item, shared in
-                    item.field("name", shared.sharedJob)
-                    item.field("gpus", shared.state.sharing?.placement.gpus)
-                    Self.writePlan(of: shared.state, to: &item, now: now)
-                    let servers = ofModels.flatMap { model in
-                        model.state.planner.memory.jobs.filter { $0.sharedJob == shared.sharedJob }.map { (model.id, $0) }
-                    }
-                    SharedJobView(servers: servers, now: now).write(to: &item)
-                }
-            })
-    }
-
-    private static func writePlan(of state: JobModel.State, to item: inout JSONWriter, now: Double) {
-        let planner = state.planner
-        item.field("scheduler", state.access.scheduler.rawValue)
-        item.field("schedulerError", planner.schedulerError)
-        let wanted = planner.wantedServers(now: now)
-        item.field("wanted", wanted.count)
-        item.field("wantedReason", wanted.count > 0 ? wanted.reason.text : nil)
-        item.field("max", planner.settings.servers.max)
-        item.field("pausedSeconds", Int(max(planner.memory.backoff.until - now, 0).rounded(.up)))
-        item.objects("problems", state.problems(now: now)) { item, problem in
-            item.field("kind", problem.kind.rawValue)
-            item.field("job", problem.job)
-            item.field("what", problem.textForOperators)
-            item.field("advice", problem.advice)
+        var response = JobsResponse()
+        response.models = ofModels.map { id, _, state in
+            let model = JobsResponse.Model(
+                id: id, sharedJob: state.access.sharedJob, variant: state.entry?.model.variant, planner: state.planner)
+            return Merged(model, state.plan(now: now))
         }
-        item.objects("jobs", JobRow.all(of: state, now: now)) { $1.write(to: &$0) }
+        for case (_, let name?, let state) in states {
+            let servers = ofModels.flatMap { model in
+                model.state.planner.memory.jobs.filter { $0.sharedJob == name }.map { (model: model.id, server: $0) }
+            }
+            let shared = JobsResponse.SharedJob(
+                name: name, gpus: state.sharing?.placement.gpus ?? 0, servers: servers, now: now, timestamp: timestamp)
+            response.sharedJobs.append(Merged(shared, state.plan(now: now)))
+        }
+        await call.respond(response)
     }
 
     /// Finds a job by the scheduler's id, with or without PBS's server name, or by its own name.
@@ -218,75 +170,49 @@ extension JobsCapability {
     }
 }
 
-/// A job, or a server that is attached by hand, in `/mesh/jobs`.
-private struct JobRow {
-    let name: String
-    let state: Job.State
-    let reason: String
-    let job: Job?
-    let hosts: String?
-    let server: AttachedServer?
-    let now: Double
-    var purpose: String?
-    /// How many GPUs a shared job has found on its first host.
-    var foundGPUs: Int?
-    /// The positions of those that it leaves out.
-    var faultyGPUs: [Int] = []
-    /// Whether its model's estimate has passed.
-    var isLate = false
-    var avoidedHosts: [Planner.AvoidedHost] = []
+private func timestamp(_ time: Double) -> String { Timestamp.text(seconds: Int(time + JobClock.calendarOffsetSeconds)) }
 
-    static func all(of state: JobModel.State, now: Double) -> [JobRow] {
-        let manual = state.attachments.sorted { $0.key < $1.key }.compactMap { name, attachment -> JobRow? in
-            guard let manual = attachment.manual else { return nil }
-            let server = state.servers[name]
-            let phase: Job.State =
-                if manual.isReleased { .draining } else if attachment.keyDigest == nil { .queued } else if let server {
-                    server.isAnswering ? .serving : .unresponsive
-                } else { .loading }
-            return JobRow(
-                name: name, state: phase, reason: "\(manual.actor) attaches it by hand", job: nil, hosts: manual.host,
-                server: server, now: now)
+extension JobModel.State {
+    fileprivate func plan(now: Double) -> JobsResponse.Plan {
+        var rows = jobRows(now: now) + manualRows
+        for (index, row) in rows.enumerated() {
+            guard let server = servers[row.name] else { continue }
+            rows[index].running = server.member?.running
+            rows[index].slots = server.member.flatMap { server.pool.slots(of: $0) }
         }
-        let status = state.planner.status(now: now)
-        let isLate = status.state == .queued && status.etaSeconds == 0
-        let inventories = state.inventories
-        return state.planner.memory.jobs.map {
-            JobRow(
-                name: $0.name, state: $0.state, reason: $0.reason, job: $0, hosts: $0.run?.hosts,
-                server: state.servers[$0.name], now: now, purpose: state.planner.purpose(of: $0, now: now),
-                foundGPUs: inventories[$0.name]?.gpus, faultyGPUs: state.sharing?.placement.faultyGPUs[$0.name] ?? [],
-                isLate: isLate, avoidedHosts: state.planner.avoidedHosts(of: $0, now: now))
-        } + manual
+        return JobsResponse.Plan(
+            planner, scheduler: access.scheduler.rawValue, problems: problems(now: now), jobs: rows, now: now)
     }
 
-    func write(to item: inout JSONWriter) {
-        func seconds(until moment: Double?) -> Int? { moment.map { Int(max($0 - now, 0)) } }
-        let member = server?.member
-        item.field("id", job?.id)
-        item.field("name", name)
-        item.field("state", state.rawValue)
-        item.field("reason", reason)
-        item.field("purpose", purpose)
-        item.field("detail", job?.release?.reason ?? job?.detail)
-        item.field("hosts", hosts)
-        item.field("nodes", job?.nodes ?? 1)
-        item.field("submitted", job.map { Timestamp.text(seconds: Int($0.submittedAt + JobClock.calendarOffsetSeconds)) })
-        item.field("startsInSeconds", isLate ? nil : seconds(until: job?.wait?.startsAt))
-        item.field("secondsLeft", seconds(until: job?.run?.endsAt))
-        item.field("running", member?.running)
-        item.field("slots", member.flatMap { server?.pool.slots(of: $0) })
-        item.field("nodeHours", job?.hours.nodes ?? 0)
-        item.field("gpus", job?.assignment?.gpus.count ?? job?.gpus)
-        item.field("foundGpus", foundGPUs)
-        item.key("faultyGpus")
-        item.value(json: "\(faultyGPUs)")
-        item.objects("avoidedHosts", avoidedHosts) { item, avoided in
-            item.field("hosts", avoided.hosts)
-            item.field("reason", avoided.reason)
-            item.field("secondsLeft", Int(avoided.secondsLeft))
+    private func jobRows(now: Double) -> [JobsResponse.Row] {
+        let status = planner.status(now: now)
+        let hasEstimatePassed = status.state == .queued && status.etaSeconds == 0
+        let inventories = inventories
+        return planner.memory.jobs.map { job in
+            var row = JobsResponse.Row(job, of: planner, now: now, timestamp: timestamp)
+            if hasEstimatePassed { row.startsInSeconds = nil }
+            row.foundGpus = inventories[job.name]?.gpus
+            row.faultyGpus = sharing?.placement.faultyGPUs[job.name] ?? []
+            return row
         }
-        item.field("gpuHours", job?.hours.gpus ?? 0)
-        item.field("forOtherSites", job?.isForGuests ?? false)
+    }
+
+    private var manualRows: [JobsResponse.Row] {
+        attachments.sorted { $0.key < $1.key }.compactMap { name, attachment in
+            guard let manual = attachment.manual else { return nil }
+            let phase: Job.State =
+                if manual.isReleased { .draining } else if attachment.keyDigest == nil {
+                    .queued
+                } else if let server = servers[name] {
+                    server.isAnswering ? .serving : .unresponsive
+                } else { .loading }
+            return JobsResponse.Row(attachedBy: manual.actor, name: name, state: phase, host: manual.host)
+        }
+    }
+}
+
+extension JobsResponse.Plan: SchemaRefining {
+    package static func refine(_ derived: Schema) -> Schema {
+        derived.replacing(["scheduler": .enumeration(SchedulerAccess.Kind.self)])
     }
 }

@@ -1,4 +1,5 @@
 import API
+import APITypes
 import Base
 import NodeCore
 import OperatingSystem
@@ -14,14 +15,14 @@ extension UsageCapability {
                 .models, "Your latest failed requests at this node, newest first",
                 text: "At most \(UserFailures.maxPerUser), since the node's start. An API key sees only its own requests. "
                     + "`model` is null for a request that was rejected before routing.",
-                response: ["failures": [.object(Schema.failure)]]))
+                response: ["failures": [.of(FailedRequest.self)]]))
         registry.route(
             "failures", .get, "/mesh/failures", role: .viewer, handler: listAllFailures,
             .init(
                 .mesh, "Users' latest failed requests at this node, newest first",
                 text: "They include those that were rejected before routing, and so have no receipt.",
                 query: [.init(name: "user", text: "only this user"), .init(name: "id", text: "only this `X-Request-Id`")],
-                response: ["failures": [.userFailure]]))
+                response: ["failures": [.of(FailedRequest.OfUser.self)]]))
         registry.personalData.append(api.recorder.recent.byUser)
     }
 
@@ -32,7 +33,7 @@ extension UsageCapability {
         let failures = api.recorder.recent.byUser.list(of: caller.user.identity).filter {
             caller.key == nil || $0.key == caller.key?.id
         }
-        await call.json(JSONWriter.object { $0.objects("failures", failures) { $1.write(to: &$0) } })
+        await call.respond(["failures": failures.map(\.response)])
     }
 
     private func listAllFailures(_ call: HTTPCall) async {
@@ -41,35 +42,18 @@ extension UsageCapability {
         let found = api.recorder.recent.byUser.all { name, failure in
             (user == nil || name.lowercased() == user) && (id == nil || failure.requestID == id)
         }
-        await call.json(
-            JSONWriter.object { root in
-                root.objects("failures", Array(found.prefix(Self.maxListedFailures))) {
-                    $1.failure.write(of: $1.user, to: &$0)
-                }
-            })
+        await call.respond(["failures": found.prefix(Self.maxListedFailures).map { $0.failure.response.of($0.user) }])
     }
 }
 
 extension UserFailures.Failure {
-    func write(of user: String? = nil, to writer: inout JSONWriter) {
-        if let user { writer.field("user", user) }
-        writer.field("requestId", requestID)
-        writer.field("at", Timestamp.text(milliseconds: at))
-        writer.field("model", model)
-        writer.field("key", key)
-        writer.field("status", status)
-        writer.field("code", code)
-        writer.field("reason", reason)
+    var response: FailedRequest {
+        var response = FailedRequest(requestID: requestID, at: at, status: status, reason: reason)
+        response.model = model
+        response.key = key
+        response.code = code
+        return response
     }
-}
-
-extension Schema {
-    fileprivate static let failure: [(String, Schema)] = [
-        ("requestId", .text), ("at", .time), ("model", .maybe(.text)), ("key", .maybe(.text)), ("status", .integer),
-        ("code", .maybe(.text)), ("reason", .text),
-    ]
-
-    static let userFailure = Schema.object(failure + [("user", .text)])
 }
 
 extension UserFailures: PersonalStore {

@@ -27,12 +27,7 @@ extension UserPageCapability {
                     .init(name: "dataClass", text: "a data label for every request"),
                     .init(name: "project", text: "the project of every request"),
                 ],
-                response: [
-                    "keyPlaceholder": .text, "abilities": [.text],
-                    "clients": [
-                        ["name": .text, "title": .text, "warnings": [.text], "steps": [["text": .text, "code": .text]]]
-                    ],
-                ]))
+                response: .of(SetupResponse.self)))
     }
 
     private static let maxHeaderBytes = 256
@@ -80,19 +75,12 @@ extension UserPageCapability {
             request: request, embeddingModel: embeddingModel,
             root: address.hasPrefix("https:") ? api.root(for: WebAddress(address)?.host) : nil,
             headers: try Self.headers(call), shell: shell)
-        await call.json(
-            JSONWriter.object { root in
-                root.field("keyPlaceholder", SetupGuide.keyPlaceholder)
-                root.field("abilities", requests.map(\.ability))
-                root.objects("clients", guides) { item, guide in
-                    item.field("name", guide.name)
-                    item.field("title", guide.title)
-                    item.field("warnings", guide.warnings)
-                    item.objects("steps", guide.steps) {
-                        $0.field("text", $1.text)
-                        $0.field("code", $1.code)
-                    }
-                }
-            })
+        await call.respond(SetupResponse(abilities: requests.map(\.ability), clients: guides))
     }
+}
+
+private struct SetupResponse: Codable {
+    var keyPlaceholder = SetupGuide.keyPlaceholder
+    var abilities: [String]
+    var clients: [SetupGuide]
 }

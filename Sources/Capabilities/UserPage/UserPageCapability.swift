@@ -45,7 +45,7 @@ package struct UserPageCapability: Capability {
             "pageSite", .get, "/page/site", role: nil, handler: showSite,
             .init(
                 .page, "What the page shows before a login", text: "`models` is null without `page.publicStatus`.",
-                response: .site))
+                response: .of(PublicSite.self)))
         registry.route(
             "pageCertificate", .get, OfferedRoot.path, role: nil, handler: sendCertificate,
             .init(
@@ -57,7 +57,7 @@ package struct UserPageCapability: Capability {
             .init(
                 .page, "Exchange a static token, login token or API key for the page's access token",
                 text: "The access token has the role `user`, and ends after an hour or with the node's process.",
-                response: .pageSession,
+                response: .of(SessionResponse.self),
                 status: 201))
         registry.route(
             "pageSession", .delete, "/page/session", role: .user, handler: closeSession,
@@ -67,7 +67,8 @@ package struct UserPageCapability: Capability {
             .init(
                 .page, "Exchange the secret of a login link from `users add` for the page's access token",
                 text: "The link works once. The access token lasts for a year, or until its user logs out or is removed.",
-                body: .init(schema: ["secret": .text], example: #"{"secret":"SECRET"}"#), response: .pageSession, status: 201
+                body: .init(schema: ["secret": .text], example: #"{"secret":"SECRET"}"#),
+                response: .of(SessionResponse.self), status: 201
             ))
         registerSetup(in: &registry)
     }
@@ -87,23 +88,13 @@ package struct UserPageCapability: Capability {
     private func showSite(_ call: HTTPCall) async throws(APIError) {
         try api.requireUserPage()
         let page = settings.current
-        await call.json(
-            JSONWriter.object { root in
-                root.field("at", Timestamp.now)
-                root.field("site", meshState.me.site)
-                root.field("title", page.title ?? "Language models at \(meshState.me.site)")
-                root.field("about", page.about)
-                root.field("contact", page.contact)
-                root.field("recommendedModel", page.recommendedModel.map { api.routes(of: $0)?.id ?? $0 })
-                root.field("maxTableRows", api.maxTableRows.current)
-                root.objects("logins", api.webLogins) { item, login in
-                    item.field("name", login.name)
-                    item.field("title", login.title)
-                }
-                root.field(certificate: self.root(for: call))
-                root.key("models")
-                if page.hasPublicStatus { root.array(writePublicStatus) } else { root.value(json: "null") }
-            })
+        let site = PublicSite(
+            site: meshState.me.site, title: page.title ?? "Language models at \(meshState.me.site)", about: page.about,
+            contact: page.contact, recommendedModel: page.recommendedModel.map { api.routes(of: $0)?.id ?? $0 },
+            maxTableRows: api.maxTableRows.current,
+            logins: api.webLogins.map { PublicSite.Login(name: $0.name, title: $0.title) }, certificate: root(for: call),
+            models: page.hasPublicStatus ? publicStatus : nil)
+        await call.respond(site)
     }
 
     /// The root for the name by which a client has come. One on loopback gets that of the advertised name.
@@ -127,16 +118,17 @@ package struct UserPageCapability: Capability {
     }
 
     /// Lists the models' states. A model with an access rule of its own is left out, since even its name may be confidential.
-    private func writePublicStatus(_ list: inout JSONWriter) {
+    private var publicStatus: [PublicSite.Model] {
         let view = meshState.view
-        for id in view.models {
+        return view.models.compactMap { id in
             let candidates = (view.routes[id]?.candidates ?? []).filter { !$0.variant.access.contains(where: \.isOfModel) }
-            guard !candidates.isEmpty else { continue }
-            list.object { model in
-                model.field("id", id)
-                model.field("state", candidates.bestState.rawValue)
-                model.objects("sites", candidates.bySite) { api.describeSite($1.site, $1.candidates, &$0) }
+            guard !candidates.isEmpty else { return nil }
+            let sites = candidates.bySite.map { site, candidates in
+                let maintenance = view.mesh.maintenance(ofAll: candidates.map(\.node))
+                return PublicSite.Site(
+                    site: site, state: candidates.bestState, maintenance: maintenance.map(AnnouncedMaintenance.init))
             }
+            return PublicSite.Model(id: id, state: candidates.bestState, sites: sites)
         }
     }
 
@@ -182,11 +174,7 @@ package struct UserPageCapability: Capability {
         audit.record(
             .operator, actor: login.user.name, subject: "user \(login.user.name)", detail: "link used, from \(address)")
         await api.shareChanges()
-        await call.json(
-            JSONWriter.object {
-                $0.field("token", login.token)
-                $0.field("expiresAt", Timestamp.text(seconds: login.expiresAt))
-            }, status: 201)
+        await call.respond(SessionResponse(token: login.token, expiresAt: login.expiresAt), status: 201)
     }
 
     private func closeSession(_ call: HTTPCall) async throws(APIError) {
@@ -207,13 +195,33 @@ extension NamedRule {
     fileprivate var isOfModel: Bool { name.hasPrefix("model ") }
 }
 
-extension Schema {
-    fileprivate static let site: Schema = [
-        "at": .time, "site": .text, "title": .text, "about": .maybe(.text), "contact": .maybe(.text),
-        "maxTableRows": .maybe(.integer), "recommendedModel": .maybe(.text),
-        "logins": [["name": .text, "title": .text]], "certificate": certificate,
-        "models": .maybe([
-            ["id": .text, "state": modelState, "sites": [["site": .text, "state": modelState, "maintenance": maintenance]]]
-        ]),
-    ]
+/// What the page shows before a login.
+private struct PublicSite: Codable {
+    struct Login: Codable {
+        var name: String
+        var title: String
+    }
+
+    struct Model: Codable {
+        var id: String
+        var state: ModelState
+        var sites: [Site]
+    }
+
+    struct Site: Codable {
+        var site: String
+        var state: ModelState
+        @Omitted var maintenance: AnnouncedMaintenance?
+    }
+
+    @Time var at = Timestamp.now
+    var site: String
+    var title: String
+    var about: String?
+    var contact: String?
+    var recommendedModel: String?
+    var maxTableRows: Int?
+    var logins: [Login]
+    var certificate: OfferedRoot?
+    var models: [Model]?
 }

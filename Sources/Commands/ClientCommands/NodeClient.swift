@@ -106,10 +106,6 @@ package struct NodeClient {
         return response.body
     }
 
-    private struct ReplicasAway: Decodable {
-        let replicasAway: [String]
-    }
-
     /// Tells the user if a response names replicas that the node has not reached.
     func noteReplicasAway(in body: [UInt8], path: String, method: String) {
         // It is the last field of a response, which may be long.

@@ -1,6 +1,6 @@
-import Findings
+import APITypes
+import Configuration
 import OperatingSystem
-import Selection
 
 package struct ModelsResponse: Decodable {
     /// The caller's role. Present only with `all=true`.
@@ -27,37 +27,10 @@ package struct ModelsResponse: Decodable {
     package var data: [Model]
 }
 
-struct RouteResponse: Decodable {
-    struct Candidate: Decodable {
-        var site: String
-        var score: Double?
-        var state: String
-        var ageSeconds: Double?
-        var excluded: String?
-        var node: String?
-        var local: Bool?
-        var slots: Int?
-        var running: Int?
-        var waiting: Int?
-        var sentSince: Int?
-        var roundTripSeconds: Double?
-        var failedSecondsAgo: Double?
-        var expectedSeconds: Double?
-        var wait: ExpectedWait?
+extension AnnouncedMaintenance: CustomStringConvertible {
+    package var description: String {
+        Quoting.cut("maintenance from \(from)" + (until.map { " until \($0)" } ?? ""), scalars: 100)
     }
-    var model: String
-    var chosen: String?
-    var node: String?
-    var reason: String?
-    var queues: Bool?
-    struct Start: Decodable {
-        var site: String
-        var underWay: Bool
-        var etaSeconds: Double?
-    }
-    var start: Start?
-    var scaling: String?
-    var candidates: [Candidate]
 }
 
 /// Encodes a value as one line of JSON.

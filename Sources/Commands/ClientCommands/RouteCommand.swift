@@ -1,7 +1,10 @@
+import APITypes
 import Base
 import CommandLine
 import Configuration
+import Gossip
 import OperatingSystem
+import Selection
 
 /// `meshnode route MODEL`: where a request would go now, and why not elsewhere.
 package enum RouteCommand {
@@ -37,9 +40,9 @@ extension RouteResponse {
         for candidate in candidates {
             table.add(
                 [
-                    candidate.site, candidate.state, hundredths(candidate.score), candidate.loadAgeText,
+                    candidate.site, candidate.state.rawValue, hundredths(candidate.score), candidate.loadAgeText,
                     candidate.excluded ?? "",
-                ], [1: TextStyle(state: candidate.state)])
+                ], [1: TextStyle(state: candidate.state.rawValue)])
         }
         return table
     }
@@ -59,7 +62,7 @@ extension RouteResponse {
             let isChosen = candidate.site == chosen && candidate.node == node
             table.add(
                 [
-                    isChosen ? ">" : "", "\(candidate.site)/\(candidate.node ?? "-")",
+                    isChosen ? ">" : "", "\(candidate.site)/\(candidate.node)",
                     WaitTable.duration(seconds),
                     Bar.text(seconds / longest, width: Self.barWidth, usesUnicode: usesUnicode),
                     isChosen ? reason ?? "" : "",
@@ -67,7 +70,7 @@ extension RouteResponse {
         }
         for candidate in candidates where candidate.excluded != nil {
             table.add(
-                ["", "\(candidate.site)/\(candidate.node ?? "-")", "out", candidate.excluded ?? ""], [2: .faint, 3: .faint])
+                ["", "\(candidate.site)/\(candidate.node)", "out", candidate.excluded ?? ""], [2: .faint, 3: .faint])
         }
         return table.text(palette)
     }
@@ -80,17 +83,20 @@ extension RouteResponse {
         ])
         for candidate in candidates {
             table.add([
-                candidate.site, candidate.node ?? "-", candidate.state, hundredths(candidate.score), short(candidate.slots),
+                candidate.site, candidate.node, candidate.state.rawValue, hundredths(candidate.score),
+                short(candidate.slots),
                 short(candidate.running), short(candidate.waiting), short(candidate.sentSince), candidate.loadAgeText,
-                candidate.local == true ? "here" : short(candidate.roundTripSeconds.map { $0 * 1000 }, unit: " ms"),
+                candidate.isLocal ? "here" : short(candidate.roundTripSeconds.map { $0 * 1000 }, unit: " ms"),
                 short(candidate.failedSecondsAgo, unit: " s ago"), candidate.excluded ?? "",
             ])
         }
         var waits = WaitTable()
-        for candidate in candidates { waits.add("\(candidate.site)/\(candidate.node ?? "-")", candidate.wait) }
+        for candidate in candidates { waits.add("\(candidate.site)/\(candidate.node)", candidate.wait) }
         return """
             \(barChart(palette))\(waits.text)
-            \(table.text(palette))\(scaling.map { "\n\(Quoting.cut($0, scalars: 2000))\n" } ?? "")
+            \(table.text(palette))
+            \(Quoting.cut(scaling, scalars: 2000))
+
             CHANCE: of a free slot, from the last reported load, what this node sent since, and their age. This node's own site comes first
             unless another is clearly sooner. OWN PROMPT is for --tokens, none of them cached.
 
@@ -98,8 +104,8 @@ extension RouteResponse {
     }
 }
 
-extension RouteResponse.Candidate {
-    fileprivate var loadAgeText: String { local == true ? "now" : short(ageSeconds, unit: " s ago") }
+extension Receipt.Seen {
+    fileprivate var loadAgeText: String { isLocal ? "now" : short(ageSeconds, unit: " s ago") }
 }
 
 /// Formats a number with two decimal places, or as a dash if it is unknown.

@@ -1,9 +1,9 @@
+import APITypes
 import Base
 import CommandLine
 import Configuration
 import Findings
 import OperatingSystem
-import Transport
 
 /// `meshnode status`: a one-screen overview, problems first. With `--without SITE`, shows the impact of losing that site.
 package enum StatusCommand {
@@ -25,18 +25,8 @@ package enum StatusCommand {
         Output.write(text(mesh, findings, .output, showsAllRows: invocation.flag(.wide)))
     }
 
-    /// The node's findings. For an earlier version, which has none, they are computed here.
     static func findings(_ client: NodeClient) throws(CommandFailure) -> [Finding] {
-        let response = try client.fetch("/mesh/health")
-        guard response.status == 200 || response.status == 404 else {
-            throw CommandFailure(exitCode: 1, message: client.explain(response))
-        }
-        let health = response.status == 404 ? HealthResponse(nodes: []) : try decode(HealthResponse.self, response.body)
-        if let findings = health.findings { return findings }
-        return MeshFindings(
-            mesh: try decode(TopologyResponse.self, client.get("/mesh/topology")),
-            catalog: try decode(CatalogResponse.self, client.get("/mesh/catalog")), health: health
-        ).all
+        try decode(HealthResponse.self, client.get("/mesh/health")).findings
     }
 
     /// - Parameter showsAllRows: whether to show all rows instead of one screenful.
@@ -65,7 +55,7 @@ package enum StatusCommand {
 
     private static func links(_ mesh: TopologyResponse, _ palette: Palette) -> String {
         var table = Table(["LINK", "STATE", "TAKES", "OFFERS"])
-        for link in mesh.federationLinks ?? [] {
+        for link in mesh.federationLinks {
             // The reason for a link that is down stands in its finding.
             let reason = link.state == "down" ? nil : link.reason
             let state = link.state + (reason.map { ": \($0)" } ?? "")
@@ -112,7 +102,7 @@ package enum StatusCommand {
             let isRunning = places.contains { $0.model.state == "running" }
             table.add([id, sites.listed], [0: isRunning ? nil : places.first.flatMap { TextStyle(state: $0.model.state) }])
         }
-        if table.isEmpty, mesh.federationLinks?.contains(where: { !$0.takes.isEmpty }) == true { return "" }
+        if table.isEmpty, mesh.federationLinks.contains(where: { !$0.takes.isEmpty }) { return "" }
         return table.isEmpty
             ? "no site currently offers a model\n" : table.text(palette) + more(byModel.count - maxRows, "meshnode models")
     }
@@ -180,8 +170,6 @@ struct SiteLoss: Encodable, Equatable {
 
 /// `meshnode history`: shows the state changes of nodes and models in the last week.
 package enum HistoryCommand {
-    private struct HistoryResponse: Decodable { var changes: [StateChange] }
-
     package static func run(_ invocation: Invocation) throws(CommandFailure) {
         let query = [("site", invocation.text(.historySite)), ("model", invocation.text(.historyModel))]
             .compactMap { name, value in value.map { "\(name)=\(percentEncoded($0))" } }

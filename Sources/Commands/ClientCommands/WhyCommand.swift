@@ -1,30 +1,18 @@
+import APITypes
 import Base
 import CommandLine
 import Configuration
 import OperatingSystem
 import Selection
+import Storage
 
 /// `meshnode why ID`: shows one request as recorded by each site that handled it.
 package enum WhyCommand {
-    struct Account: Decodable {
-        var entry: String
-        var server: String?
-        var at: String
-        var user: String
-        var model: String
-        var inputTokens: Int
-        var outputTokens: Int
-        var firstTokenMilliseconds: Int?
-        var milliseconds: Int
-        var outcome: String
-        var status: Int
-    }
-
     struct Part: Decodable {
         var node: String
         var receipt: Receipt?
         var problem: String?
-        var accounts: [Account]
+        var accounts: [RequestAccount]
 
         private enum CodingKeys: String, CodingKey { case node, receipt, problem, accounts }
 
@@ -34,21 +22,14 @@ package enum WhyCommand {
             // Ignore a receipt in another version's format.
             receipt = try? fields.decodeIfPresent(Receipt.self, forKey: .receipt)
             problem = try fields.decodeIfPresent(String.self, forKey: .problem)
-            accounts = try fields.decode([Account].self, forKey: .accounts)
+            accounts = try fields.decode([RequestAccount].self, forKey: .accounts)
         }
     }
 
     struct Response: Decodable {
         var requestId: String
         var parts: [Part]
-        var refusal: Refusal?
-    }
-
-    struct Refusal: Decodable {
-        var user: String
-        var at: String
-        var status: Int
-        var reason: String
+        var refusal: FailedRequest.OfUser?
     }
 
     package static func run(_ invocation: Invocation) throws(CommandFailure) {

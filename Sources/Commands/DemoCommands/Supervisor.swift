@@ -1,10 +1,10 @@
+import APITypes
 import BackendsSettings
 import Base
 import CLinux
 import ClientCommands
 import CommandLine
 import Configuration
-import Findings
 import Glibc
 import Gossip
 import OperatingSystem
@@ -333,7 +333,7 @@ struct ReadyCheck {
                     }
                     guard let entry else { return "\(model.id) of \(site.site)/\(node.node) is not in the catalog" }
                     // The server loads this model on the first request.
-                    let isOnDemand = model.start == nil && entry.state == "stopped" && entry.startsFor?.isEmpty == false
+                    let isOnDemand = model.start == nil && entry.state == "stopped" && !entry.startsFor.isEmpty
                     if entry.state != model.state.rawValue, !isOnDemand, model.backend.kind != .job {
                         return "\(model.id) of \(site.site)/\(node.node) is \(entry.state), expected \(model.state.rawValue)"
                     }

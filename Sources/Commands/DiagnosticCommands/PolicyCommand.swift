@@ -23,7 +23,7 @@ enum PolicyCommand {
                 throw CommandFailure(
                     exitCode: 2, message: "check --policy: FILE and --node are both given; allowed: one of them")
             }
-            body = Array(try report(path, user, model, invocation).utf8)
+            body = Array(JSONWriter.text(of: try report(path, user, model, invocation)).utf8)
         } else {
             var query = "model=\(percentEncoded(model))&as=\(percentEncoded(user))"
             if let domain = invocation.text(.domain) { query += "&domain=\(percentEncoded(domain))" }
@@ -31,7 +31,7 @@ enum PolicyCommand {
             for name in invocation.list(.dataClass) ?? [] { query += "&class=\(percentEncoded(name))" }
             body = try NodeClient(invocation).get("/mesh/policy?\(query)")
         }
-        let response = try decode(PolicyResponse.self, body)
+        let response = try decode(PolicyReport.self, body)
         Output.write(invocation.flag(.json) ? String(decoding: body, as: UTF8.self) + "\n" : response.text)
         if !response.allowed {
             throw CommandFailure(exitCode: 1, message: "by policy, requests of \(user) for \(model) are allowed nowhere")
@@ -41,7 +41,7 @@ enum PolicyCommand {
     /// Evaluates the policy for the models in a node's configuration file.
     private static func report(
         _ path: String, _ user: String, _ model: String, _ invocation: Invocation
-    ) throws(CommandFailure) -> String {
+    ) throws(CommandFailure) -> PolicyReport {
         let configuration = try ConfigurationLoader.load(path)
         let entry =
             configuration.models.first { $0.id == model || $0.aliases.contains(model) }
@@ -71,30 +71,12 @@ enum PolicyCommand {
         }
         return PolicyReport(
             model: candidates[0].variant.id, candidates: candidates, needs: needs,
-            entryRefusal: configuration.entryRules.refusal(of: identity, nowSeconds: nowSeconds), known: configuration.data
-        ).json
+            entryRefusal: configuration.entryRules.refusal(of: identity, nowSeconds: nowSeconds), known: configuration.data)
     }
 }
 
-/// The fields of the policy response that `PolicyCommand` uses.
-struct PolicyResponse: Decodable {
-    struct Site: Decodable {
-        var site: String
-        var node: String
-        var allowed: Bool
-        var reason: String
-        var path: String?
-        var dataClasses: [String]
-        var highAssurance: Bool
-    }
-    var model: String
-    var user: String?
-    var allowed: Bool
-    var dataClasses: [String]
-    var residency: [String]?
-    var sites: [Site]
-
-    var text: String {
+extension PolicyReport {
+    fileprivate var text: String {
         var lines = "\(user ?? "nobody") and \(model): " + (allowed ? "allowed\n" : "allowed nowhere\n")
         if !dataClasses.isEmpty { lines += "data classes: \(dataClasses.joined(separator: ", "))\n" }
         if let residency { lines += "data may go to: \(residency.joined(separator: ", "))\n" }

@@ -1,8 +1,9 @@
+import APITypes
 import Base
 import ClientCommands
 import CommandLine
 import Configuration
-import Findings
+import Membership
 import NodeFolder
 import OperatingSystem
 import Transport
@@ -22,14 +23,6 @@ package enum InviteCommand {
         var address: String?
     }
 
-    private struct InviteResponse: Decodable {
-        var token: String
-        var site: String
-        var nodes: Int
-        var domains: [String]
-        var expiresAt: String
-    }
-
     package static func run(_ invocation: Invocation, checks: any NodeChecks) throws(CommandFailure) {
         let client = try NodeClient(invocation)
         let port = try InvitingPort(invocation, at: client.node)
@@ -40,7 +33,7 @@ package enum InviteCommand {
             addsNodes: invocation.flag(.addNodes), address: invocation.text(.inviteAddress) ?? port?.newAddress?.description)
         // The node checks the request first, so that no port is opened for one that it refuses.
         let body = try client.post(path, request)
-        let created = try decode(InviteResponse.self, body)
+        let created = try decode(Invitation.self, body)
         guard Names.isVisible(created.token), let token = try? InviteToken(created.token) else {
             throw CommandFailure(exitCode: 1, message: "the node returned no valid token")
         }
@@ -70,7 +63,7 @@ package enum InviteCommand {
         for model in catalog.models {
             // What a linked federation offers is not passed on.
             let places = model.sites.filter { $0.policy != "local" && !$0.site.contains(":") }
-            if places.contains(where: { $0.restricted != true }) {
+            if places.contains(where: { !$0.restricted }) {
                 open.append(model.id)
             } else if !places.isEmpty {
                 restricted.append(model.id)
@@ -86,31 +79,19 @@ package enum InviteCommand {
         return models.prefix(maxNamedModels).map { Quoting.cut($0) }.joined(separator: ", ") + rest
     }
 
-    private struct InviteList: Decodable {
-        struct Invite: Decodable {
-            var id: String
-            var site: String
-            var nodes: Int
-            var used: Int
-            var createdBy: String
-            var expiresAt: String
-        }
-        var invites: [Invite]
-    }
-
     /// `meshnode federation invites [--withdraw ID]`: lists or withdraws open invitations.
     package static func list(_ invocation: Invocation) throws(CommandFailure) {
         let client = try NodeClient(invocation)
         if let id = invocation.text(.withdrawn) {
             let body = try client.get("\(path)/\(percentEncoded(id))", method: "DELETE")
-            let withdrawn = try decode(InviteList.Invite.self, body)
+            let withdrawn = try decode(OpenInvitation.self, body)
             if invocation.flag(.json) { return Output.writeLine(body) }
             return Output.write("withdrew the invitation for \(Quoting.cut(withdrawn.site))\n")
         }
         let body = try client.get(path)
         if invocation.flag(.json) { return Output.writeLine(body) }
         var table = Table(["ID", "SITE", "NODES", "JOINED", "BY", "UNTIL"])
-        for invite in try decode(InviteList.self, body).invites {
+        for invite in try decode(InvitationList.self, body).invites {
             table.add([
                 invite.id, invite.site, "\(invite.nodes)", "\(invite.used)", invite.createdBy, invite.expiresAt,
             ])

@@ -40,15 +40,10 @@ package enum MembersCommand {
 
 /// `meshnode federation renew`: has a node renew its certificate now.
 package enum RenewCommand {
-    private struct Renewed: Decodable {
-        var issuedBy: String
-        var certificateExpires: String
-    }
-
     package static func run(_ invocation: Invocation) throws(CommandFailure) {
         let body = try NodeClient(invocation).get("/mesh/federation/renew", method: "POST", json: [])
         if invocation.flag(.json) { return Output.writeLine(body) }
-        let renewed = try decode(Renewed.self, body)
+        let renewed = try decode(RenewalResponse.self, body)
         Output.write(
             "renewed by \(Quoting.cut(renewed.issuedBy)), valid until \(Quoting.cut(renewed.certificateExpires))\n")
     }

@@ -9,25 +9,13 @@ import Trust
 
 /// `meshnode audit list`: shows the newest audit log entries of a running node.
 package enum AuditListCommand {
-    struct Entry: Decodable {
-        var sequence: UInt64
-        var at: String
-        var count: UInt64
-        var kind: String
-        var actor: String
-        var subject: String
-        var detail: String
-    }
-
-    private struct Entries: Decodable { var entries: [Entry] }
-
     package static func run(_ invocation: Invocation) throws(CommandFailure) {
         var query = "limit=\(invocation.integer(.limit) ?? 100)"
         if let after = invocation.integer(.after) { query += "&after=\(after)" }
         let body = try NodeClient(invocation).get("/mesh/audit?\(query)")
         if invocation.flag(.json) { return Output.writeLine(body) }
         var table = Table(["ENTRY", "AT", "KIND", "TIMES", "BY", "ON", "WHAT"])
-        for entry in try decode(Entries.self, body).entries {
+        for entry in try decode(AuditPage.self, body).entries {
             table.add([
                 "\(entry.sequence)", entry.at, entry.kind, "\(entry.count)", entry.actor,
                 entry.subject.isEmpty ? "-" : entry.subject, entry.detail,
@@ -51,21 +39,11 @@ package enum AuditVerifyCommand {
         var reason: String?
     }
 
-    private struct Heads: Decodable {
-        struct Head: Decodable {
-            var site: String
-            var node: String
-            var sequence: UInt64
-            var hash: String
-        }
-        var heads: [Head]
-    }
-
     package static func run(_ invocation: Invocation) throws(CommandFailure) {
         let configuration = try ConfigurationLoader.load(invocation.text(.config) ?? "")
         var heads: [ChainHead] = []
         for witness in invocation.list(.witness) ?? [] {
-            let witnessed = try fetchWitnessedHeads(witness, configuration, invocation)
+            let witnessed = try fetchAuditWitnessList(witness, configuration, invocation)
             if witnessed.isEmpty {
                 Output.note("\(witness) has not witnessed the audit log of \(configuration.site)/\(configuration.node)")
             }
@@ -98,7 +76,7 @@ package enum AuditVerifyCommand {
     }
 
     /// Fetches the chain heads of this node that a witness has stored.
-    private static func fetchWitnessedHeads(
+    private static func fetchAuditWitnessList(
         _ witness: String, _ configuration: NodeConfiguration, _ invocation: Invocation
     ) throws(CommandFailure) -> [ChainHead] {
         var witnessInvocation = invocation
@@ -107,7 +85,7 @@ package enum AuditVerifyCommand {
             "site=\(percentEncoded(configuration.site))&node=\(percentEncoded(configuration.node))"
         let body = try NodeClient(witnessInvocation).get("/mesh/audit/witnesses?\(query)")
         var heads: [ChainHead] = []
-        for head in try decode(Heads.self, body).heads
+        for head in try decode(AuditWitnessList.self, body).heads
         where head.site == configuration.site && head.node == configuration.node {
             guard let hash = SHA256Digest(hex: head.hash) else {
                 throw CommandFailure(exitCode: 1, message: "\(witness): a witnessed head has no hash")

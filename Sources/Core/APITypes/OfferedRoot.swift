@@ -1,12 +1,12 @@
 import Trust
 
 /// A root that users can install to trust this node under some of its names.
-package struct OfferedRoot: Sendable {
+package struct OfferedRoot: Codable, Sendable {
     /// The host names and addresses for which it can vouch.
     package let names: [String]
-    package let pem: String
     /// In hexadecimal.
     package let sha256: String
+    package let pem: String
 
     package init(_ root: Certificate, names: [String]) {
         self.names = names

@@ -1,13 +1,14 @@
+import Base
 import Gossip
 
 /// The response of `POST /mesh/probe`.
 package struct ProbeReport: Codable {
     package struct Server: Codable {
         package var name: String
-        package var engine: String?
+        @Omitted package var engine: String?
         /// Nil if it has not answered the probe. `reason` then says why.
-        package var results: ProbeResults?
-        package var reason: String?
+        @Omitted package var results: ProbeResults?
+        @Omitted package var reason: String?
 
         package init(name: String, engine: String?) {
             self.name = name

@@ -3,11 +3,11 @@ import Base
 import Configuration
 
 /// The steps by which a user sets up a client by hand, on a machine without `meshnode`. The settings are those of `Client`.
-package struct SetupGuide: Sendable {
+package struct SetupGuide: Codable, Sendable {
     /// The shell of macOS and Linux, or that of Windows.
     package enum Shell: String, CaseIterable, Sendable { case posix, powershell }
 
-    package struct Step: Sendable {
+    package struct Step: Codable, Sendable {
         package var text: String
         package var code: String
     }

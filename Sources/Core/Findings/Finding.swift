@@ -1,3 +1,5 @@
+import Base
+
 /// A problem in the mesh, or the result of a `meshnode doctor` check.
 package struct Finding: Codable, Equatable, Sendable {
     package enum Level: String, Codable, CaseIterable, Sendable {
@@ -7,6 +9,10 @@ package struct Finding: Codable, Equatable, Sendable {
     /// The findings that raise an alert. Each cause maps to one of them.
     package enum Alert: String, CaseIterable, Sendable {
         case nodeLost, modelLost, siteFails, requestsFail, usersWait
+    }
+
+    private enum CodingKeys: CodingKey {
+        case level, name, what, advice, site, node, model, models, since, requests, users, alert
     }
 
     package var level: Level
@@ -27,8 +33,8 @@ package struct Finding: Codable, Equatable, Sendable {
     var lacksSites: Bool?
     /// Whether it says only that a node does not answer.
     var isAbsence: Bool?
-    /// When the problem began, in RFC 3339 format.
-    package var since: String?
+    /// When the problem began.
+    @Time package var since: String?
     /// Requests that failed because of it in the last 15 minutes, or that have waited. `users` counts the users affected.
     package var requests: Int?
     package var users: Int?
@@ -64,8 +70,8 @@ package struct Finding: Codable, Equatable, Sendable {
 
 /// A state change of a node, or of a model at a node.
 package struct StateChange: Codable, Sendable, Equatable {
-    /// The time of the change in RFC 3339 format, by this node's clock.
-    package var at: String
+    /// The time of the change, by this node's clock.
+    @Time package var at: String
     package var site: String
     package var node: String
     package var model: String?
@@ -78,7 +84,8 @@ package struct StateChange: Codable, Sendable, Equatable {
         at: String, site: String, node: String, model: String? = nil, state: String, was: String? = nil,
         reason: String? = nil
     ) {
-        (self.at, self.site, self.node, self.model) = (at, site, node, model)
+        self.at = at
+        (self.site, self.node, self.model) = (site, node, model)
         (self.state, self.was, self.reason) = (state, was, reason)
     }
 

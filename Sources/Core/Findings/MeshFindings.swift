@@ -137,7 +137,7 @@ package struct MeshFindings {
     }
 
     private var federationLinks: [Finding] {
-        (mesh.federationLinks ?? []).filter { $0.state == FederationLinkState.down.rawValue }.map {
+        mesh.federationLinks.filter { $0.state == FederationLinkState.down.rawValue }.map {
             .fail("link", "the link with \($0.federation) is down: \($0.reason ?? "no reason is known")", $0.advice)
         }
     }
@@ -179,15 +179,6 @@ package struct MeshFindings {
                         "node", "\(node.name) is isolated: it serves only its own users, with its own models",
                         "to end it: meshnode isolate --off, at that node"))
             }
-            if node.inOutcomes != true, let requests = node.requests, let failures = node.failures, failures > 0 {
-                let last = node.lastFailure.map { ": \($0)" } ?? ""
-                findings.append(
-                    Finding(
-                        level: failures > requests / 10 ? .fail : .warn, name: "request",
-                        what:
-                            "\(failures) of \(counted(requests, "request")) at \(node.name) failed in the last 15 minutes\(last)",
-                        advice: "each with its reason: meshnode receipts --outcome failed, at that node"))
-            }
             if let ahead = node.clockAheadSeconds, ahead.magnitude > Finding.skewWarningSeconds {
                 findings.append(
                     Finding(
@@ -219,8 +210,7 @@ package struct MeshFindings {
 
     /// Limits that a node has run into.
     private var limits: [Finding] {
-        let older = members.filter { $0.isReachable && $0.node.version == "0.1.0" }.map(\.name)
-        return health.nodes.flatMap { node -> [Finding] in
+        health.nodes.flatMap { node -> [Finding] in
             var findings: [Finding] = []
             if let count = node.refusedConnections {
                 findings.append(
@@ -244,12 +234,6 @@ package struct MeshFindings {
                         "running servers keep answering, and new starts wait: check the scheduler, or Globus and its endpoint"
                     ))
             }
-            if let count = node.modelsBeyondRecord, !older.isEmpty {
-                findings.append(
-                    .warn(
-                        "catalog", "\(older.listed) cannot see \(counted(count, "model")) of \(node.name)",
-                        "upgrade the older nodes"))
-            }
             return findings.map { $0.about(site: node.site, node: node.node) }
         }
     }
@@ -257,7 +241,7 @@ package struct MeshFindings {
     /// Problems of jobs that need a person.
     private var jobs: [Finding] {
         health.nodes.flatMap { node in
-            (node.jobProblems ?? []).map { problem in
+            node.jobProblems.map { problem in
                 Finding.warn("job", "\(problem.model) at \(node.name): \(problem.what)", problem.advice)
                     .about(site: node.site, node: node.node, model: problem.model)
             }
@@ -267,7 +251,7 @@ package struct MeshFindings {
     /// Nodes whose clocks are so far off that they cannot take part in the mesh.
     private var extremeClockSkews: [Finding] {
         let measured = health.nodes.filter { $0.clockAheadSeconds != nil }.map(\.name)
-        let reported = health.nodes.flatMap { $0.wrongClocks ?? [] }.filter {
+        let reported = health.nodes.flatMap(\.wrongClocks).filter {
             measured.count == 1 || !measured.contains($0.node)
         }
         return Dictionary(reported.map { ($0.node, $0.aheadSeconds) }) { $1 }.sorted(by: <).map { node, seconds in
@@ -294,7 +278,7 @@ extension MeshFindings {
     private static let minSignificantFailures = 5
 
     package var models: [Finding] {
-        let counts = Dictionary(grouping: health.outcomes ?? [], by: \.model)
+        let counts = Dictionary(grouping: health.outcomes, by: \.model)
         let reachable = reachableNames
         let draining = Set(members.filter(\.node.draining).map(\.name))
         let loads = Dictionary(grouping: mesh.sites.flatMap(\.models), by: \.id)
@@ -303,7 +287,7 @@ extension MeshFindings {
         for model in catalog.models {
             let total = counts[model.id]?.first { $0.site == nil } ?? RequestCounts(model: model.id)
             // Another site's private model concerns this site only if its users ask for it.
-            let isOfOthers = model.sites.allSatisfy { $0.restricted == true && $0.site != mesh.responder.site }
+            let isOfOthers = model.sites.allSatisfy { $0.restricted && $0.site != mesh.responder.site }
             if isOfOthers, total.answered + total.failures == 0 { continue }
             let usable = model.sites.filter { $0.isUsable && !draining.contains($0.name) }
             // The models of a dead node are not broken themselves.
@@ -344,7 +328,7 @@ extension MeshFindings {
 
     /// Findings for successor models that no site offers, most likely because of a typo.
     var successors: [Finding] {
-        let offered = Set(catalog.models.flatMap { [$0.id] + $0.sites.flatMap { $0.aliases ?? [] } })
+        let offered = Set(catalog.models.flatMap { [$0.id] + $0.sites.flatMap(\.aliases) })
         return catalog.models.flatMap { model in
             model.sites.compactMap { place -> Finding? in
                 guard let successor = place.successor, !offered.contains(successor) else { return nil }

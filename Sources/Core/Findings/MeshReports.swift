@@ -1,110 +1,24 @@
 import APITypes
-import Configuration
+import Base
 import Gossip
 import Scaling
 
-/// The fields of a node's topology response that findings and commands use. As in all these response types, unknown fields are ignored.
-package struct TopologyResponse: Decodable {
-    package struct Responder: Decodable {
-        package var site: String
-        package var node: String
-    }
-    package struct Node: Decodable {
-        package var node: String
-        package var state: String
-        package var draining: Bool
-        package var maintenance: AnnouncedMaintenance?
-        package var api: String?
-        package var mesh: String?
-        package var via: [String]?
-        package var version: String?
-        var heardSecondsAgo: Double?
-        package var certificateExpires: String?
-    }
-    package struct Model: Decodable {
-        package var id: String
-        package var state: String
-        package var backend: String
-        /// For an adapter, the model whose slots it shares.
-        package var parent: String?
-        package var slots: Int?
-        package var running: Int?
-        package var waiting: Int?
-        var waitCause: String?
-    }
-    package struct Site: Decodable {
-        package var site: String
-        package var nodes: [Node]
-        package var models: [Model]
-    }
-    package struct Link: Decodable {
-        var from: String
-        package var to: String
-        package var state: String
-        package var rttMilliseconds: Double?
-        package var exchangedSecondsAgo: Double?
-    }
-    package struct FederationLink: Decodable {
-        package var federation: String
-        package var state: String
-        package var reason: String?
-        var advice: String?
-        package var takes: [String]
-        package var offers: [String]
-    }
-    enum CodingKeys: String, CodingKey {
-        case federation, at, sites, links, federationLinks
-        case responder = "self"
-    }
-    package var federation: String
-    package var responder: Responder
-    /// The time of the response, by the responding node's clock.
-    package var at: String
-    package var sites: [Site]
-    package var links: [Link]
-    /// Nil from releases up to 0.3.0.
-    package var federationLinks: [FederationLink]?
-}
-
-package struct CatalogResponse: Decodable {
-    package struct Site: Decodable {
-        package var site: String
-        package var node: String
-        package var state: String
-        package var stateReason: String?
-        package var aliases: [String]?
-        /// The sites whose requests start the model.
-        package var startsFor: [String]?
-        package var retires: String?
-        package var successor: String?
-        package var policy: String?
-        /// Whether access rules limit who may use it.
-        package var restricted: Bool?
-        var parent: String?
-        var withdrawn: [String]?
-        var probe: ProbeResults?
-        var repository: Fact?
-        var revision: Fact?
-        var dtype: Fact?
-        var engine: Fact?
-        var engineVersion: Fact?
-    }
-    struct Fact: Decodable {
-        var value: String?
-    }
-    package struct Model: Decodable {
-        package var id: String
-        package var sites: [Site]
-    }
-    package var models: [Model]
-}
-
-package struct HealthResponse: Decodable {
-    package struct WrongClock: Decodable {
+/// `GET /mesh/health`: the findings, and the live nodes' health reports.
+package struct HealthResponse: Codable, Sendable {
+    package struct WrongClock: Codable, Sendable {
         var node: String
         package var aheadSeconds: Double
     }
-    package struct Node: Decodable {
+
+    struct JobProblem: Codable {
+        var model: String
+        var what: String
+        var advice: String
+        var waiting: [String]
+    }
+
+    /// A node's `NodeHealth`, which explains the fields.
+    package struct Node: Codable, Sendable {
         package var site: String
         package var node: String
         package var clockAheadSeconds: Double?
@@ -112,6 +26,10 @@ package struct HealthResponse: Decodable {
         package var heldEntries: Int?
         package var globusQueueSeconds: Double?
         var isolated: Bool?
+        var requests: Int?
+        var failures: Int?
+        var lastFailure: String?
+        var unreachable: Bool?
         var twin: Bool?
         var revoked: String?
         var refusedConnections: Int?
@@ -120,32 +38,58 @@ package struct HealthResponse: Decodable {
         var firstUnofferedModel: String?
         var modelsWithoutScheduler: Int?
         var firstSchedulerError: String?
-        var jobProblems: [NodeHealth.JobProblem]?
-        var overdueWaits: [OverdueWait]?
-        package var requests: Int?
-        var failures: Int?
-        package var lastFailure: String?
-        var inOutcomes: Bool?
-        package var unreachable: Bool?
-        package var wrongClocks: [WrongClock]?
+        var jobProblems: [JobProblem]
+        var overdueWaits: [OverdueWait]
+        var inOutcomes: Bool
+        var wrongClocks: [WrongClock]
+        /// Why the node gave no report.
         var problem: String?
 
         package var name: String { "\(site)/\(node)" }
     }
-    package var nodes: [Node]
-    package var outcomes: [RequestCounts]?
-    package var findings: [Finding]?
 
-    package init(nodes: [Node]) { self.nodes = nodes }
+    @Time var at = Timestamp.now
+    package var findings: [Finding] = []
+    package var nodes: [Node]
+    package var outcomes: [RequestCounts]
+
+    package init(nodes: [Node], outcomes: [RequestCounts]) {
+        self.nodes = nodes
+        self.outcomes = outcomes
+    }
 }
 
-package struct AnnouncedMaintenance: Decodable, CustomStringConvertible {
-    var from: String
-    var until: String?
+extension HealthResponse.Node {
+    private static let maxWrongClocks = 16
+    private static let maxSkewSeconds = 1e12
 
-    package var description: String {
-        Quoting.cut("maintenance from \(from)" + (until.map { " until \($0)" } ?? ""), scalars: 100)
+    /// Cuts the texts and lists, because a peer's report may hold anything.
+    package init(_ id: NodeID, health: NodeHealth?, clockAheadSeconds: Double?, problem: String?) {
+        func cut(_ text: String?, scalars: Int) -> String? { text.map { String($0.unicodeScalars.prefix(scalars)) } }
+        let jobProblems = (health?.jobProblems ?? []).prefix(NodeHealth.JobProblem.maxCount)
+            .map { NodeHealth.JobProblem(model: $0.model, what: $0.what, advice: $0.advice, waiting: $0.waiting) }
+            .map { HealthResponse.JobProblem(model: $0.model, what: $0.what, advice: $0.advice, waiting: $0.waiting ?? []) }
+        let wrongClocks = (health?.wrongClocks ?? [:]).filter { $0.value.magnitude < Self.maxSkewSeconds }.sorted(by: <)
+            .prefix(Self.maxWrongClocks).map { HealthResponse.WrongClock(node: $0.key, aheadSeconds: $0.value) }
+        let overdueWaits = (health?.overdueWaits ?? []).prefix(OverdueWait.maxCount).map(\.bounded)
+        self.init(
+            site: id.site, node: id.node, clockAheadSeconds: clockAheadSeconds, stateFreeBytes: health?.stateFreeBytes,
+            heldEntries: health?.heldEntries, globusQueueSeconds: health?.globusQueueSeconds, isolated: health?.isIsolated,
+            requests: health?.requests, failures: health?.failures, lastFailure: cut(health?.lastFailure, scalars: 200),
+            unreachable: health?.isUnreachable, twin: health?.hasTwin, revoked: health?.revocation,
+            refusedConnections: health?.refusedConnections, modelsBeyondRecord: health?.modelsBeyondRecord,
+            unofferedModels: health?.unofferedModels, firstUnofferedModel: cut(health?.firstUnofferedModel, scalars: 300),
+            modelsWithoutScheduler: health?.modelsWithoutScheduler,
+            firstSchedulerError: cut(health?.firstSchedulerError, scalars: 300), jobProblems: jobProblems,
+            overdueWaits: overdueWaits, inOutcomes: health?.outcomes != nil, wrongClocks: wrongClocks, problem: problem)
     }
+}
+
+/// `GET /mesh/history`.
+package struct HistoryResponse: Codable {
+    package var changes: [StateChange]
+
+    package init(changes: [StateChange]) { self.changes = changes }
 }
 
 /// Total slots and running and queued requests across running models. An adapter shares those of its parent.

@@ -1,3 +1,4 @@
+import APITypes
 import Gossip
 import OperatingSystem
 import Selection
@@ -11,7 +12,7 @@ struct SiteDifferences {
         let model: String
         let place: CatalogResponse.Site
 
-        var engine: String? { place.engine?.value }
+        var engine: String? { place.engine.value }
         func tokens(of conversation: ProbeConversation) -> Int? { place.probe?.promptTokens[conversation.rawValue] }
     }
 
@@ -31,7 +32,7 @@ struct SiteDifferences {
     private static func faults(of offer: Offer) -> [Finding] {
         let place = offer.place
         return (place.probe?.faults ?? []).map { fault in
-            let withdrawn = fault.capability.names.first { place.withdrawn?.contains($0) == true }
+            let withdrawn = fault.capability.names.first(where: place.withdrawn.contains)
             let effect = withdrawn.map { ", so requests that need \($0) go to other sites if they can" } ?? ""
             return .warn(
                 "probe", "\(offer.model) at \(place.name): \(fault.symptom)\(effect)",
@@ -47,7 +48,7 @@ struct SiteDifferences {
         for conversation in ProbeConversation.allCases {
             let counted = offers.filter { $0.tokens(of: conversation) != nil }
             let comparable = Dictionary(grouping: counted) {
-                conversation.isComparableAcrossEngines ? "" : "\($0.engine ?? "") \($0.place.engineVersion?.value ?? "")"
+                conversation.isComparableAcrossEngines ? "" : "\($0.engine ?? "") \($0.place.engineVersion.value ?? "")"
             }
             for (_, offers) in comparable.sorted(by: { $0.key < $1.key }) {
                 let byCount = Dictionary(grouping: offers) { $0.tokens(of: conversation) ?? 0 }
@@ -81,7 +82,7 @@ struct SiteDifferences {
     private var doubleNames: [Finding] {
         var alike: [String: [Offer]] = [:]
         for offer in models.joined() where offer.place.retires == nil {
-            alike["name " + ProbeResults.plainName(of: offer.place.repository?.value ?? offer.model), default: []].append(
+            alike["name " + ProbeResults.plainName(of: offer.place.repository.value ?? offer.model), default: []].append(
                 offer)
             guard let weights = offer.place.probe?.weights, let tokens = offer.tokens(of: .question) else { continue }
             alike["weights \(weights) \(tokens)", default: []].append(offer)
@@ -100,8 +101,8 @@ struct SiteDifferences {
 
     /// Whether no name reaches all their sites. Different revisions and data types are reasons for different names.
     private static func preventsFailover(_ offers: [Offer]) -> Bool {
-        let facts: [KeyPath<CatalogResponse.Site, CatalogResponse.Fact?>] = [\.repository, \.revision, \.dtype]
-        guard facts.allSatisfy({ fact in Set(offers.compactMap { $0.place[keyPath: fact]?.value }).count <= 1 }) else {
+        let facts: [KeyPath<CatalogResponse.Site, Fact<String>>] = [\.repository, \.revision, \.dtype]
+        guard facts.allSatisfy({ fact in Set(offers.compactMap { $0.place[keyPath: fact].value }).count <= 1 }) else {
             return false
         }
         let count = sites(of: offers).count

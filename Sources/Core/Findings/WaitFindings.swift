@@ -11,7 +11,7 @@ struct WaitFindings {
     let now: Int64
 
     var all: [Finding] {
-        let waits = OverdueWaits(reports: health.nodes.flatMap { $0.overdueWaits ?? [] })
+        let waits = OverdueWaits(reports: health.nodes.flatMap(\.overdueWaits))
         return catalog.models.compactMap { model in
             let wait = waits.finding(about: model.id) { site in model.sites.contains { $0.site == site } }
             return wait.map(finding)
@@ -31,8 +31,8 @@ struct WaitFindings {
     }
 
     private func advice(on wait: OverdueWait) -> String {
-        let problems = health.nodes.filter { $0.site == wait.site }.flatMap { $0.jobProblems ?? [] }
-        let cause = problems.first { $0.model == wait.model } ?? problems.first { $0.waiting?.contains(wait.model) == true }
+        let problems = health.nodes.filter { $0.site == wait.site }.flatMap(\.jobProblems)
+        let cause = problems.first { $0.model == wait.model } ?? problems.first { $0.waiting.contains(wait.model) }
         guard let cause else {
             return "the log at \(wait.site) says more, and so do meshnode doctor and meshnode jobs there"
         }

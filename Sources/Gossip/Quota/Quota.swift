@@ -53,7 +53,7 @@ public struct LocalQuota: Sendable {
 
 /// Identifies the counter for a limit.
 public struct QuotaKey: Hashable, Codable, Sendable {
-    public enum Unit: String, Codable, Sendable { case requests, tokens }
+    public enum Unit: String, Codable, Sendable, CaseIterable { case requests, tokens }
 
     /// The period that a limit applies to: a minute, a day or a calendar month, in UTC.
     public enum Window: String, Codable, Sendable, CaseIterable {

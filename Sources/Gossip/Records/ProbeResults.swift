@@ -27,7 +27,18 @@ public struct ProbeResults: Codable, Sendable, Equatable {
     /// A digest of the name that the weights have at the server, in hexadecimal digits.
     public var weights: String?
 
+    private enum CodingKeys: CodingKey { case passed, faults, promptTokens, weights }
+
     public init() {}
+
+    /// Leaves out unknown weights, also for an encoder that writes nil.
+    public func encode(to encoder: any Encoder) throws {
+        var container = encoder.container(keyedBy: CodingKeys.self)
+        try container.encode(passed, forKey: .passed)
+        try container.encode(faults, forKey: .faults)
+        try container.encode(promptTokens, forKey: .promptTokens)
+        if let weights { try container.encode(weights, forKey: .weights) }
+    }
 
     /// Decodes a peer's results, and drops what this version does not know.
     public init(from decoder: any Decoder) throws {

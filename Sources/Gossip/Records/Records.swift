@@ -151,7 +151,7 @@ public struct Catalog: Codable, Sendable, Equatable {
 }
 
 /// Where a fact about a variant comes from.
-public enum Provenance: String, Codable, Sendable {
+public enum Provenance: String, Codable, Sendable, CaseIterable {
     case declared, observed, unknown
 }
 

@@ -1,3 +1,4 @@
+import APITypes
 import FoundationEssentials
 import Testing
 
@@ -41,14 +42,15 @@ import Testing
     }
 
     @Test func drawsCandidatesAsBars() throws {
+        let load = #""local":false,"slots":1,"running":0,"waiting":0,"sentSince":0,"free":1"#
         let route = try JSONDecoder().decode(
             RouteResponse.self,
             from: Data(
                 """
-                {"model":"m","chosen":"b","node":"b1","reason":"spill","candidates":[
-                {"site":"a","node":"a1","state":"running","expectedSeconds":2},
-                {"site":"b","node":"b1","state":"running","expectedSeconds":0.5},
-                {"site":"c","node":"c1","state":"stopped","excluded":"it does not run there"}]}
+                {"model":"m","chosen":"b","node":"b1","reason":"spill","scaling":"","history":[],"candidates":[
+                {\(load),"site":"a","node":"a1","state":"running","expectedSeconds":2},
+                {\(load),"site":"b","node":"b1","state":"running","expectedSeconds":0.5},
+                {\(load),"site":"c","node":"c1","state":"stopped","excluded":"it does not run there"}]}
                 """.utf8))
         #expect(
             route.barChart(.plain, usesUnicode: false) == """
@@ -66,9 +68,10 @@ import Testing
             LoadResponse.self,
             from: Data(
                 """
-                {"sites":[{"site":"a","node":"a1","models":[{"id":"m","slots":4,"running":1,"waiting":0,"timeToFirstTokenSeconds":0.25}]},
-                {"site":"a","node":"a2","models":[{"id":"m","slots":4,"running":3,"waiting":2}]},
-                {"site":"b","node":"b1","models":[{"id":"m","slots":4,"running":0,"waiting":0}]}]}
+                {"at":"","sites":[
+                {"site":"a","node":"a1","models":[{"id":"m","state":"running","slots":4,"running":1,"waiting":0,"timeToFirstTokenSeconds":0.25}]},
+                {"site":"a","node":"a2","models":[{"id":"m","state":"running","slots":4,"running":3,"waiting":2}]},
+                {"site":"b","node":"b1","models":[{"id":"m","state":"running","slots":4,"running":0,"waiting":0}]}]}
                 """.utf8))
         let key = TopSample.ModelSite(model: "m", site: "a")
         let gone = TopSample.ModelSite(model: "m", site: "gone")

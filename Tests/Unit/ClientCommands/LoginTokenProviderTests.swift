@@ -202,7 +202,8 @@ private final class Counter: Sendable {
             federation: federation, site: "a", node: "n",
             authentication: NodeDiscovery.Authentication(
                 authorizationServer: server, nativeClientId: "app",
-                scopes: [SiteScope(site: "a", scope: "scope-a", apis: apis)]))
+                scopes: [SiteScope(site: "a", scope: "scope-a", apis: apis)]),
+            nodes: [], draining: false, cutOff: false, dataRules: false)
     }
 
     @Test("a new node is discovered through a known one")

@@ -4,8 +4,12 @@ import Testing
 @testable import Configuration
 @testable import OperatingSystem
 
-private func document(_ authentication: String) -> [UInt8] {
-    Array(#"{"federation":"f","site":"a","node":"n","version":"1","authentication":\#(authentication)}"#.utf8)
+private func document(_ authentication: String, federation: String = "f") -> [UInt8] {
+    let text = """
+        {"federation":"\(federation)","site":"a","node":"n","version":"1","draining":false,"cutOff":false,"dataRules":false,
+        "nodes":[],"authentication":\(authentication)}
+        """
+    return Array(text.utf8)
 }
 
 @Suite struct NodeDiscoveryTests {
@@ -56,7 +60,7 @@ private func document(_ authentication: String) -> [UInt8] {
 
     @Test(
         "rejects a body that is not a discovery document",
-        arguments: ["", "<html>", "[]", "{}", #"{"federation":"f\u001b","site":"a","node":"n","authentication":{}}"#])
+        arguments: ["", "<html>", "[]", "{}", String(decoding: document("{}", federation: #"f\u001b"#), as: UTF8.self)])
     func invalidDocument(body: String) {
         #expect(throws: CommandFailure.self) { try NodeDiscovery.read(Array(body.utf8), from: "http://n") }
     }

@@ -1,3 +1,4 @@
+import APITypes
 import CommandLine
 import Findings
 import TestSupport

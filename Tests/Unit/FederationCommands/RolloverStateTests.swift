@@ -1,6 +1,8 @@
+import Gossip
 import Testing
 
 @testable import FederationCommands
+@testable import Membership
 
 /// A phase is reached only when the nodes' own records confirm it.
 @Suite struct RolloverStateTests {
@@ -20,7 +22,7 @@ import Testing
                 bundle: $0.bundle, ledger: nil)
         }
         let response = FederationResponse(
-            federation: "demo", local: .init(site: "a", node: "n", revoked: nil, issuer: nil), ledger: "",
+            federation: "demo", local: .init(NodeID(site: "a", node: "n")), ledger: "",
             bundle: .init(
                 serial: serial, renewBefore: renewing ? "2026-01-01T00:00:00Z" : nil,
                 roots: roots.map { .init(sha256: $0, subject: "", expires: "") }),

@@ -1,4 +1,5 @@
 import APITypes
+import Base
 import FoundationEssentials
 import TestSupport
 import Testing
@@ -8,17 +9,26 @@ import Testing
 
 /// A healthy federation. Each test changes one detail.
 private let mesh = healthyTopology
-private let catalog = """
-    {"models":[{"id":"m","sites":[{"site":"a","node":"a1","state":"running"}]},
-    {"id":"n","sites":[{"site":"b","node":"b1","state":"running"}]}]}
+private let unknown = #"{"provenance":"unknown"}"#
+private let variant = """
+    "startsFor":[],"kept":false,"backend":"openai","directFor":[],"aliases":[],"capabilities":[],"withdrawn":[],
+    "restricted":false,"highAssurance":false,"dataClasses":[],"version":{},"repository":\(unknown),"revision":\(unknown),
+    "dtype":\(unknown),"engine":\(unknown),"engineVersion":\(unknown),"provenance":{"contextTokens":"","capabilities":""}
     """
+private let catalog = """
+    {"at":"","models":[{"id":"m","sites":[{\(variant),"site":"a","node":"a1","state":"running"}]},
+    {"id":"n","sites":[{\(variant),"site":"b","node":"b1","state":"running"}]}]}
+    """
+private let noProblems = #""jobProblems":[],"overdueWaits":[],"wrongClocks":[],"inOutcomes":true"#
 private let health = """
-    {"nodes":[{"site":"a","node":"a1","clockAheadSeconds":0,"stateFreeBytes":99999999999,"heldEntries":0,"globusQueueSeconds":1},
-    {"site":"b","node":"b1","clockAheadSeconds":0.2,"stateFreeBytes":99999999999,"heldEntries":3}]}
+    {"at":"","findings":[],"outcomes":[],"nodes":[
+    {\(noProblems),"site":"a","node":"a1","clockAheadSeconds":0,"stateFreeBytes":99999999999,"heldEntries":0,"globusQueueSeconds":1},
+    {\(noProblems),"site":"b","node":"b1","clockAheadSeconds":0.2,"stateFreeBytes":99999999999,"heldEntries":3}]}
     """
 
+/// Of two members with one name, the last counts.
 private func read<Value: Decodable>(_ text: String) throws -> Value {
-    try JSONDecoder().decode(Value.self, from: Data(text.utf8))
+    try JSONDecoder().decode(Value.self, from: Data(WireJSON.parse(text).json))
 }
 
 private func findings(replacing old: String = "", with new: String = "") throws -> [Finding] {

@@ -115,7 +115,8 @@ class Handler(JSONHandler):
         path = urlsplit(self.path).path
         if path == "/.well-known/meshnode":
             return self.answer(200, {
-                "federation": stub.federation, "site": self.site, "node": "n1", "version": "0.1.0",
+                "federation": stub.federation, "site": self.site, "node": "n1", "version": "0.5.0",
+                "draining": False, "cutOff": False, "dataRules": False, "nodes": [],
                 "authentication": {
                     "methods": ["globus"], "authorizationServer": stub.auth, "nativeClientId": CLIENT,
                     "scopes": [{"site": site, "scope": scope_of(server), "apis": [stub.urls[site]]}

@@ -13,8 +13,7 @@ extension AccessCapability {
     func registerBlocks(in registry: inout Registry) {
         registry.route(
             "blocks", .get, "/mesh/blocks", role: .operate, handler: listBlocks,
-            .init(
-                .operators, "List active blocks", response: ["at": .time, "isolated": .boolean, "blocks": [.block]]))
+            .init(.operators, "List active blocks", response: .of(BlockList.self)))
         registry.route(
             "blocks", .post, "/mesh/blocks", role: .operate, handler: block,
             .init(
@@ -24,10 +23,10 @@ extension AccessCapability {
                 body: .init(
                     schema: .blockRequest,
                     example: #"{"kind":"user","subject":"eve@example.org","reason":"stolen laptop","seconds":86400}"#),
-                response: .block, status: 201))
+                response: .of(BlockResponse.self), status: 201))
         registry.route(
             "unblock", .delete, "/mesh/blocks/{id}", role: .operate, handler: unblock,
-            .init(.operators, "Remove a block", response: .block))
+            .init(.operators, "Remove a block", response: .of(BlockResponse.self)))
         registry.route(
             "isolate", .post, "/mesh/isolate", role: .operate, handler: isolate,
             .init(
@@ -35,29 +34,13 @@ extension AccessCapability {
                 body: .init(
                     schema: .isolation, example: #"{"isolated":false}"#),
                 responses: [
-                    .init(schema: ["isolated": .boolean]), .init(status: 201, schema: .block),
+                    .init(schema: ["isolated": .boolean]), .init(status: 201, schema: .of(BlockResponse.self)),
                 ]))
     }
 
     /// `GET /mesh/blocks`: lists the active blocks.
     private func listBlocks(_ call: HTTPCall) async throws(APIError) {
-        let blocks = access.blocks.list(nowSeconds: wallSeconds())
-        await call.json(
-            JSONWriter.object { root in
-                root.field("at", Timestamp.now)
-                root.field("isolated", blocks.contains { $0.kind == .isolation })
-                root.objects("blocks", blocks) { describe($1, &$0) }
-            })
-    }
-
-    private func describe(_ block: Block, _ writer: inout JSONWriter) {
-        writer.field("id", block.id)
-        writer.field("kind", block.kind.rawValue)
-        writer.field("subject", block.subject)
-        writer.field("reason", block.reason)
-        writer.field("by", block.by)
-        writer.field("at", Timestamp.text(seconds: block.at))
-        writer.field("until", block.until.map { Timestamp.text(seconds: $0) })
+        await call.respond(BlockList(access.blocks.list(nowSeconds: wallSeconds())))
     }
 
     /// `POST /mesh/blocks`: blocks a peer, user, key or model at this node.
@@ -122,13 +105,11 @@ extension AccessCapability {
 
     private func respond(_ block: Block, _ call: HTTPCall, status: Int, warning: String? = nil) async {
         let away = block.kind == .isolation ? [] : await api.shareChanges()
-        await call.json(
-            JSONWriter.object {
-                describe(block, &$0)
-                if block.kind == .isolation { $0.field("isolated", true) }
-                if let warning { $0.field("warning", warning) }
-                $0.field(replicasAway: away)
-            }, status: status)
+        var response = BlockResponse(block)
+        response.isolated = block.kind == .isolation ? true : nil
+        response.warning = warning
+        response.replicasAway = away.isEmpty ? nil : away
+        await call.respond(response, status: status)
     }
 
     /// Enforces the current blocks. Requests are ended first, so that each gets an error, and then the connections to blocked peers.
@@ -201,11 +182,6 @@ extension Block {
 }
 
 extension Schema {
-    fileprivate static let block: Schema = [
-        "id": .text, "kind": .enumeration(BlockKind.self), "subject": .text, "reason": .text, "by": .text, "at": .time,
-        "until": .maybe(.time), "warning": .optional(.text), "replicasAway": .replicasAway,
-    ]
-
     fileprivate static let blockRequest: Schema = [
         "kind": .word(["peer", "user", "key", "model"]), "subject": .line(Block.subjectBytes),
         "reason": .line(Block.reasonBytes), "seconds": .optional(.maybe(.seconds(BlockRequest.secondsRange))),

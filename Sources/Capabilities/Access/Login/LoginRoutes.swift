@@ -45,10 +45,10 @@ extension AccessCapability {
                     .init(status: 503, type: "text/html", schema: .text),
                 ]))
         registry.route(
-            "loginToken", .post, "/login/token", role: nil, handler: makePageToken,
+            "loginToken", .post, "/login/token", role: nil, handler: makeSessionResponse,
             .init(
                 .login, "Exchange a login's ticket for the page's access token", body: .init(schema: ["ticket": .text]),
-                response: .pageSession, status: 201))
+                response: .of(SessionResponse.self), status: 201))
         registry.route(
             "loginKey", .post, "/login/key", role: nil, handler: makeKeyByForm,
             .init(
@@ -167,7 +167,7 @@ extension AccessCapability {
     }
 
     /// `POST /login/token`: exchanges the ticket of a login for the page's access token. The ticket must match the browser's cookie.
-    func makePageToken(_ call: HTTPCall) async throws(APIError) {
+    func makeSessionResponse(_ call: HTTPCall) async throws(APIError) {
         try api.requireUserPage()
         let browser = cookie(call.exchange, for: .userPage)
         let body = try? WireJSON.parse(try await call.body(limit: Self.maxFormBytes))

@@ -24,44 +24,31 @@ extension AccessCapability {
             "issuers", .get, "/mesh/issuers", role: .viewer, handler: listIssuers,
             .init(
                 .policy, "Which OpenID providers each site uses for which domains, and which of them this node accepts",
-                response: [
-                    "issuers": [
-                        [
-                            "site": .text, "issuer": .text, "domain": .text, "namesSeen": .count(0...Int.max),
-                            "accepted": .boolean,
-                            "namesCount": .boolean, "subjectsCount": .boolean,
-                        ]
-                    ]
-                ]))
+                response: .of(IssuerList.self)))
     }
 
     private func listIssuers(_ call: HTTPCall) async throws(APIError) {
-        let terms = configuration.vouchingTerms
-        let rows = namesSeen().sorted {
+        let seen = namesSeen().sorted {
             ($0.key.site, $0.key.issuer, $0.key.domain) < ($1.key.site, $1.key.issuer, $1.key.domain)
         }
-        await call.json(
-            JSONWriter.object { root in
-                root.objects("issuers", rows) { item, row in
-                    let (source, isOwn) = (row.key, row.key.site == meshState.me.site)
-                    let admitted =
-                        isOwn
-                        ? [Vouching.any]
-                        : node.trust.ledger.admission(of: source.site)?.domains
-                            ?? configuration.links.first { source.site.hasPrefix("\($0.link.federation):") }?.link.vouches
-                    let vouching = Vouching(site: source.site, isOwn: isOwn, admitted: admitted, terms: terms)
-                    let user = UserIdentity(
-                        subject: "\(source.issuer)#user", username: "user@\(source.domain)", domain: source.domain)
-                    let isAccepted = source.domain == Vouching.any ? admitted != nil : vouching.refusal(of: user) == nil
-                    item.field("site", source.site)
-                    item.field("issuer", source.issuer)
-                    item.field("domain", source.domain)
-                    item.field("namesSeen", row.value)
-                    item.field("accepted", isAccepted)
-                    item.field("namesCount", isAccepted && vouching.seen(user).provesName)
-                    item.field("subjectsCount", isAccepted && vouching.seen(user).provesSubject)
-                }
-            })
+        let terms = configuration.vouchingTerms
+        let rows = seen.map { source, count in
+            let isOwn = source.site == meshState.me.site
+            let admitted =
+                isOwn
+                ? [Vouching.any]
+                : node.trust.ledger.admission(of: source.site)?.domains
+                    ?? configuration.links.first { source.site.hasPrefix("\($0.link.federation):") }?.link.vouches
+            let vouching = Vouching(site: source.site, isOwn: isOwn, admitted: admitted, terms: terms)
+            let user = UserIdentity(
+                subject: "\(source.issuer)#user", username: "user@\(source.domain)", domain: source.domain)
+            var row = IssuerList.Row(site: source.site, issuer: source.issuer, domain: source.domain, namesSeen: count)
+            row.accepted = source.domain == Vouching.any ? admitted != nil : vouching.refusal(of: user) == nil
+            row.namesCount = row.accepted && vouching.seen(user).provesName
+            row.subjectsCount = row.accepted && vouching.seen(user).provesSubject
+            return row
+        }
+        await call.respond(IssuerList(issuers: rows))
     }
 
     /// What sites declare, and what their users have shown.
@@ -80,4 +67,8 @@ extension AccessCapability {
         }
         return counts
     }
+}
+
+extension IssuerList.Row: SchemaRefining {
+    package static func refine(_ derived: Schema) -> Schema { derived.replacing(["namesSeen": .count(0...Int.max)]) }
 }

@@ -16,15 +16,7 @@ extension BackendsCapability {
                 .operators, "Ask a model of this node the fixed questions that show faults of its servers",
                 text: "The response comes when all its servers have answered, or after ten minutes.",
                 body: .init(schema: ["model": .text], example: #"{"model":"llama-8b"}"#),
-                response: [
-                    "model": .text,
-                    "servers": [
-                        [
-                            "name": .text, "engine": .optional(.text), "results": .optional(.probeResults),
-                            "reason": .optional(.text),
-                        ]
-                    ],
-                ]))
+                response: .of(ProbeReport.self)))
     }
 
     private struct ProbeRequest: Decodable { var model: String }
@@ -56,8 +48,7 @@ extension BackendsCapability {
         while loop.now < deadline, !call.exchange.clientIsGone, servers.contains(where: { $0.isProbePending(for: model) }) {
             await Alarm(loop: loop).sleep(nanoseconds: Self.probeCheckNanoseconds)
         }
-        let report = ProbeReport(model: model.id, servers: servers.map { $0.probeReport(for: model) })
-        await call.json(String(decoding: JSONCoding.encode(report) ?? [], as: UTF8.self))
+        await call.respond(ProbeReport(model: model.id, servers: servers.map { $0.probeReport(for: model) }))
     }
 }
 

@@ -17,14 +17,8 @@ extension BackendsCapability {
             .init(
                 .operators, "Pin a model of this node or its replicas so that it keeps running, or unpin it",
                 text: "A pin survives restarts.",
-                body: .init(
-                    schema: ["model": .text, "pinned": .boolean], example: #"{"model":"llama-8b","pinned":true}"#),
-                response: ["model": .text, "pinned": .boolean, "replicasAway": .replicasAway]))
-    }
-
-    private struct PinRequest: Decodable {
-        var model: String
-        var pinned: Bool
+                body: .init(schema: .of(PinSetting.self), example: #"{"model":"llama-8b","pinned":true}"#),
+                response: .of(Replicated<PinSetting>.self)))
     }
 
     private static let maxPinBodyBytes = 4096
@@ -32,7 +26,7 @@ extension BackendsCapability {
     /// `POST /mesh/pin`: pins a local model so that it runs regardless of demand, or unpins it.
     func pinModel(_ call: HTTPCall) async throws(APIError) {
         let body = try await call.body(limit: Self.maxPinBodyBytes)
-        guard let request = JSONCoding.decode(PinRequest.self, body) else {
+        guard let request = JSONCoding.decode(PinSetting.self, body) else {
             throw APIError(400, code: "invalid_json", #"send {"model":"NAME","pinned":true} or false"#)
         }
         let id = try pinHere(request)
@@ -42,17 +36,11 @@ extension BackendsCapability {
         do throws(StorageError) {
             try await api.replicas?.records.overwrite(kind: ReplicatedPins.kind, id: id, value: "\(request.pinned)")
         } catch { throw .unsaved("the \(action) holds at this replica only", error) }
-        let away = await api.shareChanges()
-        await call.json(
-            JSONWriter.object {
-                $0.field("model", id)
-                $0.field("pinned", request.pinned)
-                $0.field(replicasAway: away)
-            })
+        await call.respond(Replicated(PinSetting(model: id, pinned: request.pinned), away: await api.shareChanges()))
     }
 
     /// - Returns: the ID of the model, which only another replica may have.
-    private func pinHere(_ request: PinRequest) throws(APIError) -> String {
+    private func pinHere(_ request: PinSetting) throws(APIError) -> String {
         guard let model = ownModel(request.model) else {
             let replicas = api.replicas?.members.withLock { $0.present } ?? []
             if let routes = meshState.view.routes[request.model],

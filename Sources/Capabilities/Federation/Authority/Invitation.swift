@@ -22,29 +22,6 @@ struct InviteRequest: Sendable, Equatable {
     static let maxBytes = 32_768
 }
 
-/// A newly created invitation. Its token is shown only once.
-struct Invitation: Sendable {
-    var token: String
-    var site: String
-    var nodes: Int
-    var domains: [String]
-    /// Seconds since 1970.
-    var expiresAt: Int64
-    var address: String
-}
-
-/// An invitation that is still valid, without its token.
-struct OpenInvitation: Sendable {
-    var id: String
-    var site: String
-    var nodes: Int
-    /// How many nodes have joined with it.
-    var used: Int
-    var createdBy: String
-    /// Seconds since 1970.
-    var expiresAt: Int64
-}
-
 extension InviteRequest {
     private struct Body: Decodable {
         var site: String

@@ -1,6 +1,7 @@
 import API
 import APITypes
 import Base
+import Membership
 import OperatingSystem
 import Transport
 
@@ -8,36 +9,23 @@ extension FederationCapability {
     func registerInvites(in registry: inout Registry) {
         registry.route(
             "invites", .get, "/mesh/federation/invites", role: .operate, handler: listInvites,
-            .init(
-                .federation, "List open invitations", response: ["invites": [.openInvitation]]))
+            .init(.federation, "List open invitations", response: .of(InvitationList.self)))
         registry.route(
             "invites", .post, "/mesh/federation/invites", role: .operate, handler: inviteSite,
             .init(
                 .federation, "Invite a site", text: "Only this response contains the invitation.",
                 body: .init(schema: .invitation, example: #"{"site":"site-c","nodes":2,"domains":["example.org"]}"#),
-                response: [
-                    "token": .text, "site": .text, "nodes": .integer, "domains": [.text], "expiresAt": .time,
-                    "address": .text,
-                ], status: 201))
+                response: .of(Invitation.self), status: 201))
         registry.route(
             "invite", .delete, "/mesh/federation/invites/{id}", role: .operate, handler: withdrawInvite,
-            .init(.federation, "Withdraw an invitation", response: .openInvitation))
+            .init(.federation, "Withdraw an invitation", response: .of(OpenInvitation.self)))
     }
 
     /// `POST /mesh/federation/invites`: invites a site. The token is returned only in this response.
     func inviteSite(_ call: HTTPCall) async throws(APIError) {
         let body = try await call.body(limit: InviteRequest.maxBytes)
         let request = try InviteRequest(json: body)
-        let created = try await requireRegistrar().invite(request, by: call.actor)
-        await call.json(
-            JSONWriter.object {
-                $0.field("token", created.token)
-                $0.field("site", created.site)
-                $0.field("nodes", created.nodes)
-                $0.field("domains", created.domains)
-                $0.field("expiresAt", Timestamp.text(seconds: UInt64(max(0, created.expiresAt))))
-                $0.field("address", created.address)
-            }, status: 201)
+        await call.respond(try await requireRegistrar().invite(request, by: call.actor), status: 201)
     }
 
     private func requireRegistrar() throws(APIError) -> Registrar {
@@ -51,11 +39,7 @@ extension FederationCapability {
 
     /// `GET /mesh/federation/invites`.
     func listInvites(_ call: HTTPCall) async throws(APIError) {
-        let open = try await requireRegistrar().openInvitations()
-        await call.json(
-            JSONWriter.object {
-                $0.objects("invites", open) { $1.write(to: &$0) }
-            })
+        await call.respond(InvitationList(invites: try await requireRegistrar().openInvitations()))
     }
 
     /// `DELETE /mesh/federation/invites/{id}`.
@@ -64,26 +48,11 @@ extension FederationCapability {
         guard let withdrawn = try await requireRegistrar().withdraw(id, by: call.actor) else {
             throw APIError(404, code: "invite_not_found", "there is no invitation \(id.prefix(64)) that is still valid")
         }
-        await call.json(JSONWriter.object { withdrawn.write(to: &$0) })
-    }
-}
-
-extension OpenInvitation {
-    fileprivate func write(to writer: inout JSONWriter) {
-        writer.field("id", id)
-        writer.field("site", site)
-        writer.field("nodes", nodes)
-        writer.field("used", used)
-        writer.field("createdBy", createdBy)
-        writer.field("expiresAt", Timestamp.text(seconds: UInt64(max(0, expiresAt))))
+        await call.respond(withdrawn)
     }
 }
 
 extension Schema {
-    fileprivate static let openInvitation: Schema = [
-        "id": .text, "site": .text, "nodes": .integer, "used": .integer, "createdBy": .text, "expiresAt": .time,
-    ]
-
     fileprivate static let invitation: Schema = [
         "site": .text, "nodes": .optional(.count(InviteRequest.nodesRange)),
         "expiresInSeconds": .optional(.seconds(InviteRequest.expiresInSecondsRange)),

@@ -61,14 +61,15 @@ final class Registrar: Enrolment {
         let domains = request.domains ?? ledger.admission(of: request.site)?.domains ?? []
         // Date the invitation after any revocation in the same second.
         let createdAt = max(now, lastRevocation(in: request.site).map { $0 + 1 } ?? now)
+        let expiresAt = now + request.expiresInSeconds
         let created = Invitation(
             token: token.text, site: request.site, nodes: request.nodes, domains: domains,
-            expiresAt: now + request.expiresInSeconds, address: token.address)
+            expiresAt: expiresAt, address: token.address)
         do throws(StorageError) {
             try await store.add(
                 InviteStore.Invite(
                     digest: token.digest.bytes, site: request.site, nodes: request.nodes, domains: request.domains,
-                    addsNodes: request.addsNodes, expiresAt: created.expiresAt, createdAt: createdAt, createdBy: caller))
+                    addsNodes: request.addsNodes, expiresAt: expiresAt, createdAt: createdAt, createdBy: caller))
         } catch {
             throw APIError(
                 503, type: "server_error", code: "storage_unavailable",
@@ -76,7 +77,7 @@ final class Registrar: Enrolment {
         }
         recordEvent(
             .invite, caller, request.site,
-            "\(request.nodes) node\(request.nodes == 1 ? "" : "s"), until \(Timestamp.text(seconds: created.expiresAt)), domains: "
+            "\(request.nodes) node\(request.nodes == 1 ? "" : "s"), until \(created.expiresAt), domains: "
                 + (domains.isEmpty ? "none" : domains.joined(separator: ", ")))
         return created
     }

@@ -68,7 +68,7 @@ extension TrustService {
         return Revocation.expiry(ofCertificatesUntil: known.max() ?? 0, now: now)
     }
 
-    func renewCertificate() async throws(APIError) -> (issuedBy: String, expires: UInt64) {
+    func renewCertificate() async throws(APIError) -> RenewalResponse {
         guard !renewal.isInFlight else {
             throw APIError(409, code: "renewal_under_way", "the certificate is already being renewed")
         }
@@ -76,7 +76,7 @@ extension TrustService {
         defer { renewal.isInFlight = false }
         do throws(RenewalFailure) {
             let authority = try await renew()
-            return (authority, UInt64(max(0, trust.current.certificate.notAfter)))
+            return RenewalResponse(issuedBy: authority, expires: trust.current.certificate.notAfter)
         } catch {
             throw APIError(503, type: "server_error", code: "not_renewed", "the certificate could not be renewed: \(error)")
         }
@@ -86,83 +86,17 @@ extension TrustService {
 /// Reports this node's view of the federation, for people and for commands.
 extension TrustService {
     /// `GET /mesh/federation`.
-    func describeFederation() async -> String {
-        let bundle = ledger.bundle
-        let held = ledger.held
-        return JSONWriter.object { root in
-            root.field("federation", trust.federation)
-            root.field("at", Timestamp.now)
-            root.object("self") {
-                $0.field("site", me.site)
-                $0.field("node", me.node)
-                $0.field("revoked", ownRevocation)
-                $0.field("issuer", issuer?.issuer.map { Digest.hex($0.certificate.thumbprint) })
-                $0.field("renewals", renewal.renewals)
-                $0.field("failedRenewals", renewal.failures)
-            }
-            root.field("ledger", ledger.digest)
-            root.object("bundle") { describe(bundle, &$0) }
-            root.array("members") { list in for node in meshState.view.mesh.nodes { describe(node, &list) } }
-            root.array("admissions") { list in for entry in held { describeAdmission(entry, &list) } }
-            root.array("revocations") { list in for entry in held { describeRevocation(entry, &list) } }
-            root.field("statements", held.map { String(decoding: $0.token, as: UTF8.self) })
+    func describeFederation() -> FederationResponse {
+        var local = FederationResponse.LocalNode(me)
+        local.revoked = ownRevocation
+        local.issuer = issuer?.issuer.map { Digest.hex($0.certificate.thumbprint) }
+        local.renewals = renewal.renewals
+        local.failedRenewals = renewal.failures
+        let members = meshState.view.mesh.nodes.map { node in
+            let proof = node.identity.flatMap { trust.gate.proof(of: $0) }
+            return FederationResponse.Member(node, root: proof.map { Digest.hex($0.root) })
         }
-    }
-
-    private func describe(_ bundle: TrustBundle, _ writer: inout JSONWriter) {
-        writer.field("serial", bundle.serial)
-        writer.field("renewBefore", bundle.renewBefore.map { Timestamp.text(seconds: $0) })
-        writer.array("roots") { list in for root in bundle.roots { describe(root, &list) } }
-        writer.object("siteRoots") { sites in
-            for (site, roots) in bundle.siteRoots.sorted(by: { $0.key < $1.key }) {
-                sites.array(site) { list in for root in roots { describe(root, &list) } }
-            }
-        }
-    }
-
-    private func describe(_ root: Certificate, _ writer: inout JSONWriter) {
-        writer.object {
-            $0.field("sha256", Digest.hex(root.thumbprint))
-            $0.field("subject", root.subject)
-            $0.field("expires", Self.timestamp(root.notAfter))
-        }
-    }
-
-    private func describe(_ node: NodeView, _ writer: inout JSONWriter) {
-        let identity = node.identity
-        writer.object {
-            $0.field("site", node.id.site)
-            $0.field("node", node.id.node)
-            $0.field("state", node.state.rawValue)
-            $0.field("certificateExpires", identity.map { Timestamp.text(seconds: $0.certificateExpires) })
-            $0.field("root", identity.flatMap { trust.gate.proof(of: $0) }.map { Digest.hex($0.root) })
-            $0.field("issues", identity?.issues ?? false)
-            $0.field("bundle", identity?.bundle ?? 0)
-            $0.field("ledger", identity?.ledger)
-            $0.field("api", identity?.api)
-        }
-    }
-
-    private func describeAdmission(_ entry: TrustLedger.Held, _ writer: inout JSONWriter) {
-        guard case .admission(let admission) = entry.statement.body else { return }
-        writer.object {
-            $0.field("site", admission.site)
-            $0.field("domains", admission.domains)
-            $0.field("nodes", admission.nodes)
-            $0.field("serial", entry.statement.serial)
-        }
-    }
-
-    private func describeRevocation(_ entry: TrustLedger.Held, _ writer: inout JSONWriter) {
-        guard case .revocation(let revocation) = entry.statement.body else { return }
-        writer.object {
-            $0.field("site", revocation.site)
-            $0.field("node", revocation.node)
-            $0.field("revokedAt", Timestamp.text(seconds: revocation.revokedAt))
-            $0.field("expires", Timestamp.text(seconds: revocation.expires))
-            $0.field("reason", revocation.reason)
-            $0.field("serial", entry.statement.serial)
-        }
+        return FederationResponse(federation: trust.federation, local: local, ledger: ledger, members: members)
     }
 
     /// Adds metrics on this node's certificate and the federation's trust state.

@@ -68,15 +68,9 @@ struct HealthExchange {
         return health
     }
 
-    func findings(topology: String, catalog: String, health: String, history: [StateChange], problems: [NodeProblem])
-        -> [Finding]
-    {
-        guard let mesh = JSONCoding.decode(TopologyResponse.self, Array(topology.utf8)),
-            let catalog = JSONCoding.decode(CatalogResponse.self, Array(catalog.utf8)),
-            let health = JSONCoding.decode(HealthResponse.self, Array(health.utf8))
-        else { return [.fail("node", "this node cannot read its own view of the mesh", "report this as a bug")] }
-        let observed = MeshFindings(mesh: mesh, catalog: catalog, health: health, history: history)
-        return problems.reduce(observed.all) { findings, problem in
+    /// What the mesh shows, with the problems that this node knows of in place of their effects.
+    func findings(_ observed: MeshFindings, problems: [NodeProblem]) -> [Finding] {
+        problems.reduce(observed.all) { findings, problem in
             var cause = Finding.warn(problem.name, problem.what, problem.advice)
                 .about(site: problem.site ?? meshState.me.site, node: problem.node)
             if problem.name == "job" { cause.model = problem.models.first }

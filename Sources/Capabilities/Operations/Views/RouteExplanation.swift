@@ -17,7 +17,7 @@ extension OperationsCapability {
                 .mesh, "Where a request for a model would go now, and why",
                 query: .policy + [.init(name: "tokens", text: "prompt plus output tokens", schema: .count(0...100_000_000))]
                     + .described(by: "user", isRequired: false),
-                response: .explanation))
+                response: .of(RouteResponse.self)))
     }
 
     /// `GET /mesh/route?model=M[&user=U&tokens=N][&class=C]`: the current routing decision, for no particular user or for one described as in
@@ -44,14 +44,17 @@ extension OperationsCapability {
         let routes = try api.resolve(model, &needs, call.caller)
         needs.model = routes.id
         let (step, candidates) = meshState.explain(needs, routes, now: call.exchange.worker.loop.now)
-        let explanation = RouteExplanation(
-            model: routes.id, chosen: step.map { candidates[$0.index].site }, node: step.map { candidates[$0.index].node },
-            reason: step?.reason, queues: step?.queues,
-            start: step == nil ? meshState.expectedStart(needs, routes).map { RouteExplanation.Start($0) } : nil,
-            scaling: node.demand.explainScaling(routes), candidates: candidates,
-            history: routes.candidates.compactMap(RouteExplanation.History.init))
-        guard let text = Receipt.json(explanation) else { throw APIError(unwritable: "the route") }
-        await call.json(text)
+        var response = RouteResponse(
+            model: routes.id, scaling: node.demand.explainScaling(routes), seen: candidates, candidates: routes.candidates)
+        if let step {
+            response.chosen = candidates[step.index].site
+            response.node = candidates[step.index].node
+            response.reason = step.reason.rawValue
+            response.queues = step.queues
+        } else if let start = meshState.expectedStart(needs, routes) {
+            response.start = RouteResponse.Start(at: start.node, isInFlight: start.isInFlight, etaSeconds: start.seconds)
+        }
+        await call.respond(response)
     }
 
     private func describedUser(_ exchange: HTTPExchange) throws(APIError) -> UserIdentity? {
@@ -62,79 +65,4 @@ extension OperationsCapability {
         }
         return parameters.isEmpty ? nil : try DescribedUser(exchange, by: parameters[0]).identity
     }
-}
-
-/// The response to `GET /mesh/route`.
-private struct RouteExplanation: Encodable {
-    var model: String
-    var chosen: String?
-    var node: String?
-    var reason: RouteReason?
-    /// Whether the request would be queued because no slot appears to be free.
-    var queues: Bool?
-    /// If the model runs nowhere, the node that is starting it or would start it.
-    var start: Start?
-    /// Where a server is being added, or why none is.
-    var scaling: String
-    var candidates: [Receipt.Seen]
-    var history: [History]
-
-    /// How the estimates for a candidate have turned out since this node started.
-    struct History: Encodable {
-        var site: String
-        var node: String
-        var totals: TrackRecord
-
-        init?(_ candidate: Candidate) {
-            guard let record = candidate.trackRecord else { return nil }
-            site = candidate.node.siteName
-            node = candidate.node.node
-            totals = record
-        }
-    }
-
-    struct Start: Encodable {
-        var site: String
-        var node: String
-        var underWay: Bool
-        var etaSeconds: Double?
-
-        init(_ expectedStart: MeshState.ExpectedStart) {
-            site = expectedStart.node.siteName
-            node = expectedStart.node.node
-            underWay = expectedStart.isInFlight
-            etaSeconds = expectedStart.seconds
-        }
-    }
-
-    private enum CodingKeys: String, CodingKey {
-        case model, chosen, node, reason, queues, start, scaling, candidates, history
-    }
-
-    func encode(to encoder: any Encoder) throws {
-        var fields = encoder.container(keyedBy: CodingKeys.self)
-        try fields.encode(model, forKey: .model)
-        try fields.encode(chosen, forKey: .chosen)
-        try fields.encode(node, forKey: .node)
-        try fields.encode(reason, forKey: .reason)
-        try fields.encode(queues, forKey: .queues)
-        try fields.encode(start, forKey: .start)
-        try fields.encode(scaling, forKey: .scaling)
-        try fields.encode(candidates, forKey: .candidates)
-        try fields.encode(history, forKey: .history)
-    }
-}
-
-extension Schema {
-    fileprivate static let explanation: Schema = [
-        "model": .text, "chosen": .maybe(.text), "node": .maybe(.text), "reason": .maybe(.enumeration(RouteReason.self)),
-        "queues": .maybe(.boolean),
-        "start": .maybe(["site": .text, "node": .text, "underWay": .boolean, "etaSeconds": .optional(.number)]),
-        "scaling": .text, "candidates": [seen], "history": [["site": .text, "node": .text, "totals": trackRecord]],
-    ]
-
-    private static let trackRecord: Schema = [
-        "promptTokens": .integer, "expectedCachedTokens": .integer, "cachedTokens": .integer, "streams": .integer,
-        "expectedWaitSeconds": .number, "realWaitSeconds": .number, "waitErrorSeconds": .number,
-    ]
 }

@@ -29,17 +29,18 @@ extension UsageCapability {
                 .mesh, "What this site has served for each other site and received from it, by day",
                 text:
                     "Whole days in UTC, by default the last 30. All nodes of the site count, except those with a `problem`.",
-                query: .usagePeriod, response: .siteUsage))
+                query: .usagePeriod, response: .of(SiteUsage.self)))
         registry.route(
             "disputes", .get, "/mesh/usage/disputes", role: .viewer, handler: showDisputes,
             .init(
                 .mesh, "Requests on which this node and another disagree, newest first",
-                text: "Each node counts from its own records.", query: .usageLimit, response: .disputes))
+                text: "Each node counts from its own records.", query: .usageLimit, response: .of(DisputeList.self)))
         registry.route(
             "statements", .get, "/mesh/usage/statements", role: .viewer, handler: showStatements,
             .init(
                 .mesh, "Other nodes' signed statements of their traffic with this node, newest first",
-                text: "`jws` is ES256, by the key of the node's certificate.", query: .usageLimit, response: .statements))
+                text: "`jws` is ES256, by the key of the node's certificate.", query: .usageLimit,
+                response: .of(StatementList.self)))
     }
 
     /// `GET /mesh/usage?by=user,model&scope=entered|served&since=T&until=T&limit=N&offset=N`: usage according to this node's accounts.
@@ -80,8 +81,7 @@ extension UsageCapability {
         let days = SiteUsageCollector.Days(
             since: try parseTime("since", call.exchange), until: try parseTime("until", call.exchange),
             now: AccountWriter.now)
-        let body = await Task.detached { [siteUsage] in JSONCoding.encode(await siteUsage.collect(days)) }.value
-        await call.json(String(decoding: body ?? [], as: UTF8.self))
+        await call.json(await Task.detached { [siteUsage] in JSONWriter.text(of: await siteUsage.collect(days)) }.value)
     }
 
     /// Empty if the accounts cannot be read.
@@ -191,29 +191,15 @@ extension UsageCapability {
         let limit = try number("limit", Self.usageLimitRange, call.exchange) ?? 1000
         let disputes = try await queryAccounts { (usage) throws(StorageError) in try await usage.store.disputes(limit: limit)
         }
-        await call.json(
-            JSONWriter.object { root in
-                root.objects("disputes", disputes) { item, dispute in
-                    item.field("foundAt", Timestamp.text(milliseconds: dispute.foundAt))
-                    item.field("at", Timestamp.text(milliseconds: dispute.at))
-                    item.field("requestId", dispute.requestID)
-                    item.field("model", dispute.model)
-                    item.field("entry", dispute.entry)
-                    item.field("server", dispute.server)
-                    item.field("reason", dispute.reason.rawValue)
-                    Self.write(dispute.ours, as: "ours", &item)
-                    Self.write(dispute.theirs, as: "theirs", &item)
-                }
-            })
-    }
-
-    private static func write(_ tokens: AccountDispute.Tokens?, as name: String, _ item: inout JSONWriter) {
-        item.key(name)
-        guard let tokens else { return item.value(nil as Int?) }
-        item.object {
-            $0.field("inputTokens", tokens.input)
-            $0.field("outputTokens", tokens.output)
+        let rows = disputes.map { dispute in
+            var row = DisputeList.Dispute(
+                foundAt: dispute.foundAt, at: dispute.at, requestID: dispute.requestID, model: dispute.model,
+                entry: dispute.entry, server: dispute.server, reason: dispute.reason.rawValue)
+            row.ours = dispute.ours.map { DisputeList.Tokens(input: $0.input, output: $0.output) }
+            row.theirs = dispute.theirs.map { DisputeList.Tokens(input: $0.input, output: $0.output) }
+            return row
         }
+        await call.respond(DisputeList(disputes: rows))
     }
 
     /// `GET /mesh/usage/statements?limit=N`: other nodes' signed statements of the usage between them and this node.
@@ -222,18 +208,21 @@ extension UsageCapability {
         let statements = try await queryAccounts { (usage) throws(StorageError) in
             try await usage.store.statements(limit: limit)
         }
-        await call.json(
-            JSONWriter.object { root in
-                root.objects("statements", statements) { item, statement in
-                    item.field("at", Timestamp.text(milliseconds: statement.at))
-                    item.field("peer", statement.peer)
-                    item.field("requests", statement.requests)
-                    item.field("inputTokens", statement.inputTokens)
-                    item.field("outputTokens", statement.outputTokens)
-                    item.field("cachedTokens", statement.cachedTokens)
-                    item.field("jws", statement.jws)
-                }
-            })
+        let rows = statements.map { statement in
+            var row = StatementList.Entry(at: statement.at, peer: statement.peer, jws: statement.jws)
+            row.requests = statement.requests
+            row.inputTokens = statement.inputTokens
+            row.outputTokens = statement.outputTokens
+            row.cachedTokens = statement.cachedTokens
+            return row
+        }
+        await call.respond(StatementList(statements: rows))
+    }
+}
+
+extension DisputeList.Dispute: SchemaRefining {
+    package static func refine(_ derived: Schema) -> Schema {
+        derived.replacing(["reason": .enumeration(AccountDispute.Reason.self)])
     }
 }
 
@@ -247,37 +236,6 @@ extension Schema {
                 ])
         ],
         "more": .boolean, "replicasAway": .replicasAway,
-    ]
-
-    fileprivate static let siteUsage: Schema = [
-        "firstDay": .text, "lastDay": .text, "nodes": [["node": .text, "problem": .optional(.text)]],
-        "rows": [
-            [
-                "day": .text, "site": .text, "direction": .enumeration(SiteUsage.Direction.self), "requests": .integer,
-                "failures": .integer, "inputTokens": .integer, "outputTokens": .integer, "cachedTokens": .integer,
-            ]
-        ],
-    ]
-
-    private static let disputedTokens: Schema = ["inputTokens": .integer, "outputTokens": .integer]
-
-    fileprivate static let disputes: Schema = [
-        "disputes": [
-            [
-                "foundAt": .time, "at": .time, "requestId": .text, "model": .text, "entry": .text, "server": .text,
-                "reason": .enumeration(AccountDispute.Reason.self), "ours": .maybe(disputedTokens),
-                "theirs": .maybe(disputedTokens),
-            ]
-        ]
-    ]
-
-    fileprivate static let statements: Schema = [
-        "statements": [
-            [
-                "at": .time, "peer": .text, "requests": .integer, "inputTokens": .integer, "outputTokens": .integer,
-                "cachedTokens": .integer, "jws": .text,
-            ]
-        ]
     ]
 }
 

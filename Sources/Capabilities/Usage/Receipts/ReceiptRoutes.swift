@@ -185,7 +185,7 @@ extension UsageCapability {
             JSONWriter.object { root in
                 root.field("requestId", id)
                 root.objects("parts", parts) { Self.write($1, &$0) }
-                if let refusal { root.object("refusal") { refusal.failure.write(of: refusal.user, to: &$0) } }
+                if let refusal { root.field("refusal", encoding: refusal.failure.response.of(refusal.user)) }
             })
     }
 
@@ -194,41 +194,17 @@ extension UsageCapability {
         writer.key("receipt")
         writer.value(json: part.receipt ?? "null")
         writer.field("problem", part.problem)
-        writer.objects("accounts", part.accounts) { item, row in
-            item.field("entry", row.entry)
-            item.field("server", row.server.flatMap { $0.isEmpty ? nil : $0 })
-            item.field("at", Timestamp.text(milliseconds: row.at))
-            item.field("user", row.user)
-            item.field("project", row.project)
-            item.field("model", row.model)
-            item.field("variant", row.variant)
-            item.field("route", row.route)
-            item.field("inputTokens", row.inputTokens)
-            item.field("outputTokens", row.outputTokens)
-            item.field("cachedTokens", row.cachedTokens)
-            item.field("firstTokenMilliseconds", row.firstTokenMilliseconds)
-            item.field("milliseconds", row.milliseconds)
-            item.field("outcome", row.outcome)
-            item.field("status", row.status)
-        }
+        writer.field("accounts", encoding: part.accounts.map(RequestAccount.init))
     }
 }
 
 extension Schema {
     fileprivate static let requestParts: Schema = [
-        "requestId": .text, "refusal": .optional(.userFailure),
+        "requestId": .text, "refusal": .optional(.of(FailedRequest.OfUser.self)),
         "parts": [
             [
                 "node": .text, "receipt": .maybe(.named("Receipt")), "problem": .maybe(.text),
-                "accounts": [
-                    [
-                        "entry": .text, "server": .maybe(.text), "at": .time, "user": .text, "model": .text,
-                        "variant": .text,
-                        "route": .text, "inputTokens": .integer, "outputTokens": .integer, "cachedTokens": .integer,
-                        "firstTokenMilliseconds": .maybe(.integer), "milliseconds": .integer, "outcome": .text,
-                        "status": .integer,
-                    ]
-                ],
+                "accounts": [.of(RequestAccount.self)],
             ]
         ],
     ]

@@ -33,11 +33,10 @@ package struct NodeDiscovery: Decodable, Equatable, Sendable {
     package var site: String
     package var node: String
     var authentication: Authentication
-    // Earlier versions have none of these.
-    package var nodes: [Node]?
-    package var draining: Bool?
-    package var cutOff: Bool?
-    package var dataRules: Bool?
+    package var nodes: [Node]
+    package var draining: Bool
+    package var cutOff: Bool
+    package var dataRules: Bool
     package var proof: String?
 
     package static let path = "/.well-known/meshnode"

@@ -1,3 +1,4 @@
+import APITypes
 import Base
 import CommandLine
 import Configuration
@@ -15,30 +16,14 @@ package enum BlockCommands {
         var seconds: Int?
     }
 
-    struct Entry: Decodable {
-        var id: String
-        var kind: String
-        var subject: String
-        var reason: String
-        var by: String
-        var at: String
-        var until: String?
-        /// Set if a new block matches nothing that the node knows.
-        var warning: String?
-    }
-
-    private struct Entries: Decodable {
-        var isolated: Bool
-        var blocks: [Entry]
-    }
-
     package static func block(_ invocation: Invocation) throws(CommandFailure) {
         let request = BlockRequest(
             kind: invocation.positional(CommandSpecification.blockKind),
             subject: invocation.positional(CommandSpecification.blockSubject),
             reason: invocation.text(.requiredBlockReason), seconds: try seconds(invocation, "block"))
         let body = try NodeClient(invocation).post(path, request)
-        guard !invocation.flag(.json), let block = JSONCoding.decode(Entry.self, body), let warning = block.warning else {
+        guard !invocation.flag(.json), let block = JSONCoding.decode(BlockResponse.self, body), let warning = block.warning
+        else {
             return try show(body, invocation, "blocked")
         }
         Output.note("warning: \(Quoting.cut(warning, scalars: 1000))")
@@ -54,7 +39,7 @@ package enum BlockCommands {
         }
         let client = try NodeClient(invocation)
         if invocation.flag(.off), !invocation.flag(.json) {
-            let wasIsolated = try decode(Entries.self, client.get(path)).isolated
+            let wasIsolated = try decode(BlockList.self, client.get(path)).isolated
             _ = try client.post("/mesh/isolate", request)
             return Output.write(wasIsolated ? "no longer isolated\n" : "the node was not isolated: nothing has changed\n")
         }
@@ -67,7 +52,7 @@ package enum BlockCommands {
         let idOrKind = invocation.positional(CommandSpecification.blockOrKind) ?? ""
         var id = idOrKind
         if let subject = invocation.positional(CommandSpecification.unblockSubject) {
-            let active = try decode(Entries.self, client.get(path)).blocks.filter { $0.kind == idOrKind }
+            let active = try decode(BlockList.self, client.get(path)).blocks.filter { $0.kind == idOrKind }
             var found = active.first { $0.subject.lowercased() == subject.lowercased() }
             if found == nil, idOrKind == "key" {
                 let named = try decode(KeysCommand.Keys.self, client.get("\(KeysCommand.path)?all=true")).data
@@ -86,7 +71,7 @@ package enum BlockCommands {
     package static func list(_ invocation: Invocation) throws(CommandFailure) {
         let body = try NodeClient(invocation).get(path)
         if invocation.flag(.json) { return Output.writeLine(body) }
-        let active = try decode(Entries.self, body)
+        let active = try decode(BlockList.self, body)
         var table = Table(["ID", "KIND", "SUBJECT", "SINCE", "UNTIL", "BY", "REASON"])
         for block in active.blocks {
             table.add([
@@ -99,7 +84,7 @@ package enum BlockCommands {
 
     private static func show(_ body: [UInt8], _ invocation: Invocation, _ verb: String) throws(CommandFailure) {
         if invocation.flag(.json) { return Output.writeLine(body) }
-        let block = try decode(Entry.self, body)
+        let block = try decode(BlockResponse.self, body)
         let until = block.until.map { " until \(Quoting.cut($0))" } ?? ""
         let target = block.kind == "isolation" ? "" : " \(Quoting.cut(block.kind)) \(Quoting.cut(block.subject))"
         Output.write("\(verb)\(target)\(verb == "unblocked" ? "" : until) (block \(Quoting.cut(block.id)))\n")

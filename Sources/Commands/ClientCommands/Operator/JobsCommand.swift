@@ -1,3 +1,4 @@
+import APITypes
 import Base
 import CommandLine
 import Configuration
@@ -6,156 +7,24 @@ import Trust
 
 /// `meshnode jobs`: the scheduler jobs of a node's models.
 package enum JobsCommand {
-    private struct Listing: Decodable {
-        struct Model: Decodable {
-            var id: String
-            var scheduler: String
-            var schedulerError: String?
-            var state: String?
-            var stateReason: String?
-            var sharedJob: String?
-            var wanted: Int
-            var max: Int
-            var pausedSeconds: Int
-            var jobs: [Job]
-            /// Nil from release 0.2.0.
-            var problems: [Problem]?
-
-            var summary: String {
-                var text = "\(id): \(state ?? "removed")" + (stateReason.map { " (\($0))" } ?? "")
-                if scheduler != "none" { text += "; wants \(wanted) of at most \(max) servers" }
-                if pausedSeconds > 0 { text += "; no new job for \(duration(pausedSeconds))" }
-                return text + (schedulerError.map { "; \(scheduler) does not answer: \($0)" } ?? "")
-            }
-        }
-
-        struct SharedJob: Decodable {
-            struct Turn: Decodable {
-                var model: String
-                var job: String
-                var gpus: [Int]
-                var share: Double
-                var state: String
-                var to: String?
-
-                var text: String { "\(model)\(share < 1 ? " \(share)" : "") (\(state))" }
-            }
-
-            struct Waiter: Decodable {
-                var model: String
-                var waitedSeconds: Int
-                var reason: String?
-
-                var text: String {
-                    let time = waitedSeconds > 0 ? duration(waitedSeconds) : "less than 1 s"
-                    return "\(model) has waited \(time)" + (reason.map { ": \($0)" } ?? "")
-                }
-            }
-
-            var name: String
-            var scheduler: String
-            var schedulerError: String?
-            var wanted: Int
-            var max: Int
-            var gpus: Int
-            var pausedSeconds: Int
-            var jobs: [Job]
-            var problems: [Problem]
-            var turns: [Turn]
-            var waiting: [Waiter]
-
-            var summary: String {
-                var text = "@\(name): wants \(wanted) of at most \(max) shared jobs"
-                if pausedSeconds > 0 { text += "; no new job for \(duration(pausedSeconds))" }
-                return text + (schedulerError.map { "; \(scheduler) does not answer: \($0)" } ?? "")
-            }
-
-            /// What is on each GPU, and who waits.
-            var lines: [String] {
-                let held = jobs.filter { !$0.isOver && $0.hosts != nil }.flatMap { job in
-                    (0..<job.usableGPUs(declared: gpus)).map { gpu in
-                        var models = turns.filter { $0.job == job.name && $0.to == nil && $0.gpus.contains(gpu) }.map(\.text)
-                        if job.faultyGpus?.contains(gpu) == true { models.append("faulty") }
-                        return
-                            "job \(job.id ?? job.name) GPU \(gpu): \(models.isEmpty ? "free" : models.joined(separator: ", "))"
-                    }
-                }
-                return held + waiting.map(\.text)
-            }
-        }
-
-        struct Problem: Decodable {
-            var what: String
-            var advice: String
-
-            var text: String { "\(what): \(advice)" }
-        }
-
-        struct AvoidedHost: Decodable {
-            var hosts: String
-            var reason: String?
-            var secondsLeft: Int
-
-            var text: String { "avoids \(hosts) for another \(duration(secondsLeft))" + (reason.map { ": \($0)" } ?? "") }
-        }
-
-        struct Job: Decodable {
-            var id: String?
-            var name: String
-            var state: String
-            var reason: String
-            var purpose: String?
-            var detail: String?
-            var hosts: String?
-            var startsInSeconds: Int?
-            var secondsLeft: Int?
-            var running: Int?
-            var slots: Int?
-            var nodeHours: Double
-            var gpus: Int?
-            var foundGpus: Int?
-            var faultyGpus: [Int]?
-            var gpuHours: Double?
-            var avoidedHosts: [AvoidedHost]?
-
-            var avoidances: [String] { (avoidedHosts ?? []).map { "job \(id ?? name) \($0.text)" } }
-
-            func usableGPUs(declared: Int) -> Int { max(min(declared, gpus ?? declared, foundGpus ?? declared), 0) }
-
-            var isOver: Bool { state == "ended" || state == "failed" }
-            var time: String {
-                if let startsInSeconds {
-                    return startsInSeconds > 0 ? "starts in \(duration(startsInSeconds))" : "starts now"
-                }
-                return secondsLeft.map { "\(duration($0)) left" } ?? "-"
-            }
-        }
-
-        var models: [Model]
-        /// Nil from release 0.2.0.
-        var sharedJobs: [SharedJob]?
-    }
-
     /// How many of a model's jobs that are over the table shows.
     private static let maxEndedRows = 3
-
-    private static func duration(_ seconds: Int) -> String { Lifetime.text(seconds: Int64(seconds)) }
 
     package static func run(_ invocation: Invocation) throws(CommandFailure) {
         let body = try NodeClient(invocation).get("/mesh/jobs")
         if invocation.flag(.json) { return Output.writeLine(body) }
-        let listing = try decode(Listing.self, body)
-        let (models, sharedJobs) = (listing.models, listing.sharedJobs ?? [])
+        let listing = try decode(JobsResponse.self, body)
+        let (models, sharedJobs) = (listing.models, listing.sharedJobs)
         guard !models.isEmpty || !sharedJobs.isEmpty else {
             return Output.write("no model of this node runs as jobs: see \(ManualPage.jobs)\n")
         }
         var table = Table(["MODEL", "JOB", "STATE", "HOSTS", "REQUESTS", "TIME", "NODE-HOURS", "GPU-HOURS", "WHY"])
         for shared in sharedJobs {
-            write(shared.summary, shared.problems.map(\.text) + shared.jobs.flatMap(\.avoidances) + shared.lines)
+            write(shared.summary, shared.second.details + shared.lines)
             add(shared.jobs, of: "@\(shared.name)", to: &table)
         }
         for model in models {
-            write(model.summary, (model.problems ?? []).map(\.text) + model.jobs.flatMap(\.avoidances))
+            write(model.summary, model.second.details)
             add(model.jobs, of: model.id, to: &table)
         }
         if !table.isEmpty { Output.write("\n" + table.text(.output)) }
@@ -169,12 +38,12 @@ package enum JobsCommand {
         for line in [summary] + details.map({ "  \($0)" }) { Output.write(terminalSafe(line) + "\n") }
     }
 
-    private static func add(_ jobs: [Listing.Job], of owner: String, to table: inout Table) {
+    private static func add(_ jobs: [JobsResponse.Row], of owner: String, to table: inout Table) {
         for job in jobs.filter(\.isOver).suffix(maxEndedRows) + jobs.filter({ !$0.isOver }) {
             table.add([
                 owner, job.id ?? job.name, job.state, job.hosts ?? "-",
                 job.running.map { "\($0) of \(short(job.slots))" } ?? "-", job.time, short(job.nodeHours),
-                job.gpus == nil ? "-" : short(job.gpuHours ?? 0),
+                job.gpus == nil ? "-" : short(job.gpuHours),
                 job.detail ?? (job.state == "serving" ? job.purpose : nil) ?? job.reason,
             ])
         }
@@ -182,9 +51,9 @@ package enum JobsCommand {
 
     /// The jobs that the scheduler has for a node, such as `job 4711 of llama-8b`.
     package static func current(at client: NodeClient) throws(CommandFailure) -> [String] {
-        let listing = try decode(Listing.self, try client.get("/mesh/jobs"))
+        let listing = try decode(JobsResponse.self, try client.get("/mesh/jobs"))
         let own = listing.models.filter { $0.sharedJob == nil }.map { ($0.id, $0.jobs) }
-        let shared = (listing.sharedJobs ?? []).map { ("@\($0.name)", $0.jobs) }
+        let shared = listing.sharedJobs.map { ("@\($0.name)", $0.jobs) }
         return (own + shared).flatMap { owner, jobs in
             jobs.filter { !$0.isOver }.map { terminalSafe("job \($0.id ?? $0.name) of \(owner)") }
         }
@@ -229,5 +98,71 @@ package enum JobsCommand {
     private static func terminalSafe(_ text: some StringProtocol) -> String {
         String(
             String.UnicodeScalarView(text.unicodeScalars.filter { $0 == "\t" || $0.properties.generalCategory != .control }))
+    }
+}
+
+private func duration(_ seconds: Int) -> String { Lifetime.text(seconds: Int64(seconds)) }
+
+extension Merged<JobsResponse.Model, JobsResponse.Plan> {
+    fileprivate var summary: String {
+        var text = "\(self.id): \(self.state ?? "removed")" + (self.stateReason.map { " (\($0))" } ?? "")
+        if self.scheduler != "none" { text += "; wants \(self.wanted) of at most \(self.max) servers" }
+        return text + second.obstacles
+    }
+}
+
+extension Merged<JobsResponse.SharedJob, JobsResponse.Plan> {
+    fileprivate var summary: String {
+        "@\(self.name): wants \(self.wanted) of at most \(self.max) shared jobs" + second.obstacles
+    }
+
+    /// What is on each GPU, and who waits.
+    fileprivate var lines: [String] {
+        let held = second.jobs.filter { !$0.isOver && $0.hosts != nil }.flatMap { job in
+            (0..<job.usableGPUs(declared: first.gpus)).map { gpu in
+                var models = first.turns.filter { $0.job == job.name && $0.to == nil && $0.gpus.contains(gpu) }.map(\.text)
+                if job.faultyGpus.contains(gpu) { models.append("faulty") }
+                return "job \(job.id ?? job.name) GPU \(gpu): \(models.isEmpty ? "free" : models.joined(separator: ", "))"
+            }
+        }
+        return held + first.waiting.map(\.text)
+    }
+}
+
+extension JobsResponse.Plan {
+    fileprivate var obstacles: String {
+        let pause = pausedSeconds > 0 ? "; no new job for \(duration(pausedSeconds))" : ""
+        return pause + (schedulerError.map { "; \(scheduler) does not answer: \($0)" } ?? "")
+    }
+
+    fileprivate var details: [String] { problems.map { "\($0.what): \($0.advice)" } + jobs.flatMap(\.avoidances) }
+}
+
+extension JobsResponse.Turn {
+    fileprivate var text: String { "\(model)\(share < 1 ? " \(share)" : "") (\(state))" }
+}
+
+extension JobsResponse.Waiter {
+    fileprivate var text: String {
+        let time = waitedSeconds > 0 ? duration(waitedSeconds) : "less than 1 s"
+        return "\(model) has waited \(time)" + (reason.map { ": \($0)" } ?? "")
+    }
+}
+
+extension JobsResponse.Row {
+    fileprivate var avoidances: [String] {
+        avoidedHosts.map {
+            let reason = $0.reason.map { ": \($0)" } ?? ""
+            return "job \(id ?? name) avoids \($0.hosts) for another \(duration($0.secondsLeft))\(reason)"
+        }
+    }
+
+    fileprivate func usableGPUs(declared: Int) -> Int { max(min(declared, gpus ?? declared, foundGpus ?? declared), 0) }
+
+    fileprivate var isOver: Bool { state == "ended" || state == "failed" }
+
+    fileprivate var time: String {
+        if let startsInSeconds { return startsInSeconds > 0 ? "starts in \(duration(startsInSeconds))" : "starts now" }
+        return secondsLeft.map { "\(duration($0)) left" } ?? "-"
     }
 }

@@ -1,3 +1,4 @@
+import APITypes
 import CLinux
 import CommandLine
 import Configuration
@@ -7,12 +8,6 @@ import OperatingSystem
 
 /// `meshnode drain` and `undrain`: removes a node from the mesh's routing, or puts it back.
 package enum DrainCommand {
-    private struct DrainStatus: Decodable {
-        var draining: Bool
-        var inFlight: Int
-        var maintenance: AnnouncedMaintenance?
-    }
-
     private static let path = "/mesh/drain"
 
     package static func undrain(_ invocation: Invocation) throws(CommandFailure) {
@@ -94,11 +89,6 @@ package enum LogLevelCommand {
 
 /// `meshnode pin MODEL [--off]`: makes a node keep one of its models running.
 package enum PinCommand {
-    private struct PinSetting: Codable {
-        var model: String
-        var pinned: Bool
-    }
-
     package static func run(_ invocation: Invocation) throws(CommandFailure) {
         let setting = PinSetting(
             model: invocation.positional(CommandSpecification.model) ?? "", pinned: !invocation.flag(.off))

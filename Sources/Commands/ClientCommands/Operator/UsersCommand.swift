@@ -23,34 +23,6 @@ package enum UsersCommand {
         }
     }
 
-    private struct Invitation: Decodable {
-        var name: String
-        var link: String?
-        var key: String?
-        var expiresAt: String
-        var api: String
-        var certificate: Root?
-        var warnings: [String]
-    }
-
-    private struct Root: Decodable { var sha256: String }
-
-    private struct User: Decodable {
-        var name: String
-        var createdAt: String
-        var keys: Int
-        var keyLastUsedAt: String?
-        var logins: Int
-        var linkExpiresAt: String?
-    }
-
-    private struct Users: Decodable { var users: [User] }
-
-    private struct Removal: Decodable {
-        var name: String
-        var revokedKeys: Int
-    }
-
     package static func add(_ invocation: Invocation) throws(CommandFailure) {
         var request = try WayIn(invocation)
         request.name = invocation.positional(CommandSpecification.userName)
@@ -67,9 +39,9 @@ package enum UsersCommand {
     package static func makeKey(for name: String, at node: NodeClient) throws(CommandFailure) -> (
         key: String, expiresAt: String
     ) {
-        let isKnown = try decode(Users.self, node.get(path)).users.contains { $0.name == name }
+        let isKnown = try decode(UserList.self, node.get(path)).users.contains { $0.name == name }
         let body = try node.post(isKnown ? "\(path)/\(name)/link" : path, WayIn(keyFor: isKnown ? nil : name))
-        let invitation = try decode(Invitation.self, body)
+        let invitation = try decode(UserInvitation.self, body)
         guard let key = invitation.key, Names.isVisible(key) else {
             throw CommandFailure(exitCode: 1, message: "the node returned no valid key")
         }
@@ -79,7 +51,7 @@ package enum UsersCommand {
     /// Prints the link or the key alone on standard output, and what to do with it on standard error.
     private static func show(_ body: [UInt8], _ invocation: Invocation) throws(CommandFailure) {
         if invocation.flag(.json) { return Output.writeLine(body) }
-        let invitation = try decode(Invitation.self, body)
+        let invitation = try decode(UserInvitation.self, body)
         guard let secret = invitation.link ?? invitation.key, Names.isVisible(secret) else {
             throw CommandFailure(exitCode: 1, message: "the node returned no valid link or key")
         }
@@ -104,7 +76,7 @@ package enum UsersCommand {
         let body = try NodeClient(invocation).get(path)
         if invocation.flag(.json) { return Output.writeLine(body) }
         var table = Table(["NAME", "ADDED", "BROWSERS", "KEYS", "KEY LAST USED", "UNUSED LINK UNTIL"])
-        for user in try decode(Users.self, body).users {
+        for user in try decode(UserList.self, body).users {
             table.add([
                 user.name, user.createdAt, "\(user.logins)", "\(user.keys)", user.keyLastUsedAt ?? "never",
                 user.linkExpiresAt ?? "-",
@@ -116,7 +88,7 @@ package enum UsersCommand {
     package static func remove(_ invocation: Invocation) throws(CommandFailure) {
         let body = try NodeClient(invocation).get(userPath(invocation), method: "DELETE")
         if invocation.flag(.json) { return Output.writeLine(body) }
-        let removal = try decode(Removal.self, body)
+        let removal = try decode(UserRemoval.self, body)
         let name = Quoting.cut(removal.name)
         Output.write("removed \(name): \(counted(removal.revokedKeys, "key")), all logins and all batches have ended\n")
         Output.note("their files and usage records stay until: meshnode purge --user \(name)")

@@ -1,28 +1,7 @@
+import APITypes
 import CommandLine
 import Findings
 import OperatingSystem
-
-struct LoadResponse: Decodable, Sendable {
-    struct Model: Decodable, Sendable {
-        var id: String
-        var state: String?
-        /// For an adapter, the model whose slots it shares.
-        var parent: String?
-        var slots: Int
-        var running: Int
-        var waiting: Int
-        var waitCause: String?
-        var tokensPerSecond: Double?
-        var queueSeconds: Double?
-        var timeToFirstTokenSeconds: Double?
-    }
-    struct Site: Decodable, Sendable {
-        var site: String
-        var node: String
-        var models: [Model]
-    }
-    var sites: [Site]
-}
 
 /// A snapshot of a node's load and usage counters.
 struct TopSample: Sendable {
@@ -86,7 +65,7 @@ struct TopFrame: Encodable, Equatable, Sendable {
                 failuresPerSecond: rate(\.failures))
         }
         for site in now.load.sites {
-            for model in site.models where model.state ?? "running" == "running" {
+            for model in site.models where model.state == "running" {
                 let key = TopSample.ModelSite(model: model.id, site: site.site)
                 if model.parent != nil { adapters.insert(model.id) }
                 // Nodes of the same site share one row.

@@ -12,10 +12,7 @@ package enum SiteUsageCommand {
 
     package static func run(_ invocation: Invocation) throws(CommandFailure) {
         let format = try UsageFormat(invocation)
-        guard let usage = try fetch(UsageCommand.period(invocation), from: NodeClient(invocation)) else {
-            throw CommandFailure(
-                exitCode: 1, message: "usage sites: the node's version does not support it: upgrade the node")
-        }
+        let usage = try fetch(UsageCommand.period(invocation), from: NodeClient(invocation))
         switch format {
         case .json: Output.write(try encode(usage))
         case .csv: Output.write(csv(usage))
@@ -28,16 +25,15 @@ package enum SiteUsageCommand {
 
     /// The totals that `meshnode usage` ends with; empty if there are none.
     static func summary(_ query: String, from node: NodeClient) throws(CommandFailure) -> String {
-        guard let usage = try fetch(query, from: node), !usage.rows.isEmpty else { return "" }
+        let usage = try fetch(query, from: node)
+        guard !usage.rows.isEmpty else { return "" }
         return totals(usage) + gaps(usage).map { $0 + "\n" }.joined() + "each day: meshnode usage sites\n"
     }
 
-    /// Nil from releases up to 0.3.0.
-    private static func fetch(_ query: String, from node: NodeClient) throws(CommandFailure) -> SiteUsage? {
+    private static func fetch(_ query: String, from node: NodeClient) throws(CommandFailure) -> SiteUsage {
         var request = node.request("GET", "/mesh/usage/sites?\(query.dropFirst())")
         request.maxResponseBytes = UsageTable.maxResponseBytes
         let response = try node.send(request)
-        if response.status == 404 { return nil }
         guard response.status == 200 else { throw CommandFailure(exitCode: 1, message: node.explain(response)) }
         return try decode(SiteUsage.self, response.body)
     }

@@ -1,7 +1,7 @@
+import APITypes
 import Base
 import CommandLine
 import Configuration
-import Findings
 import OperatingSystem
 import Storage
 
@@ -158,52 +158,26 @@ struct Month: Equatable, CustomStringConvertible {
 
 /// `meshnode usage disputes` and `usage statements`: the results of reconciling a node's usage records with its peers'.
 extension UsageCommand {
-    private struct Disputes: Decodable {
-        struct Tokens: Decodable, CustomStringConvertible {
-            var inputTokens: Int
-            var outputTokens: Int
-            var description: String { "\(inputTokens) in, \(outputTokens) out" }
-        }
-        struct Dispute: Decodable {
-            var at: String
-            var requestId: String
-            var model: String
-            var entry: String
-            var server: String
-            var ours: Tokens?
-            var theirs: Tokens?
-        }
-        var disputes: [Dispute]
-    }
-
-    private struct Statements: Decodable {
-        struct Statement: Decodable {
-            var at: String
-            var peer: String
-            var requests: Int
-            var inputTokens: Int
-            var outputTokens: Int
-            var cachedTokens: Int
-        }
-        var statements: [Statement]
-    }
-
     package static func disputes(_ invocation: Invocation) throws(CommandFailure) {
         guard let body = try list("/mesh/usage/disputes", invocation) else { return }
         var table = Table(["AT", "REQUEST", "MODEL", "CAME TO", "RAN AT", "OUR TOKENS", "THEIR TOKENS"])
-        for dispute in try decode(Disputes.self, body).disputes {
+        for dispute in try decode(DisputeList.self, body).disputes {
             table.add([
                 dispute.at, dispute.requestId, dispute.model, dispute.entry, dispute.server,
-                dispute.ours?.description ?? "no such request", dispute.theirs?.description ?? "no such request",
+                text(of: dispute.ours), text(of: dispute.theirs),
             ])
         }
         Output.write(table.isEmpty ? "no disputes\n" : table.text)
     }
 
+    private static func text(of tokens: DisputeList.Tokens?) -> String {
+        tokens.map { "\($0.inputTokens) in, \($0.outputTokens) out" } ?? "no such request"
+    }
+
     package static func statements(_ invocation: Invocation) throws(CommandFailure) {
         guard let body = try list("/mesh/usage/statements", invocation) else { return }
         var table = Table(["AT", "PEER", "REQUESTS", "INPUT TOKENS", "OUTPUT TOKENS", "CACHED TOKENS"])
-        for statement in try decode(Statements.self, body).statements {
+        for statement in try decode(StatementList.self, body).statements {
             table.add(
                 [statement.at, statement.peer]
                     + [statement.requests, statement.inputTokens, statement.outputTokens, statement.cachedTokens].map(

@@ -54,8 +54,6 @@ struct UsageTable {
 
     static let numberTitles = ["REQUESTS", "FAILURES", "INPUT TOKENS", "OUTPUT TOKENS", "CACHED TOKENS"]
     static let numbers = ["requests", "failures", "inputTokens", "outputTokens", "cachedTokens"]
-    /// The most rows that nodes of release 7408211 and earlier return at once.
-    private static let pageRows = 10_000
     static let maxResponseBytes = 1 << 30
 
     /// Fetches all rows from a node, as of one moment.
@@ -68,31 +66,15 @@ struct UsageTable {
         var request = node.request("GET", "\(target)&limit=\(UsageQuery.maxRows)")
         request.maxResponseBytes = maxResponseBytes
         let response = try node.send(request)
-        if response.status == 400 { return UsageTable(by: parts, rows: try fetchPages(target, from: node)) }
         guard response.status == 200 else { throw CommandFailure(exitCode: 1, message: node.explain(response)) }
         node.noteReplicasAway(in: response.body, path: path, method: "GET")
         let all = try decode(Response.self, response.body)
-        guard !all.more else { throw tooManyRows }
-        return UsageTable(by: parts, rows: all.rows)
-    }
-
-    private static let tooManyRows = CommandFailure(
-        exitCode: 1, message: "there are more than \(UsageQuery.maxRows) rows: ask for fewer with --by, --since or --until")
-
-    /// Reads from an older node. A row that new requests move to an earlier page shows as another row twice.
-    private static func fetchPages(_ target: String, from node: NodeClient) throws(CommandFailure) -> [Row] {
-        var rows: [Row] = []
-        while rows.count < UsageQuery.maxRows {
-            let page = try decode(Response.self, node.get("\(target)&limit=\(pageRows)&offset=\(rows.count)"))
-            rows += page.rows
-            guard Set(rows.map(\.names)).count == rows.count else {
-                throw CommandFailure(
-                    exitCode: 1,
-                    message: "the usage changed while it was read: upgrade the node, or give --until a time in the past")
-            }
-            if !page.more || page.rows.isEmpty { return rows }
+        guard !all.more else {
+            throw CommandFailure(
+                exitCode: 1,
+                message: "there are more than \(UsageQuery.maxRows) rows: ask for fewer with --by, --since or --until")
         }
-        throw tooManyRows
+        return UsageTable(by: parts, rows: all.rows)
     }
 
     /// A copy of the table with a final row of totals.

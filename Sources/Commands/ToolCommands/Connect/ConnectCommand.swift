@@ -101,9 +101,9 @@ package enum ConnectCommand {
         let response = try client.fetch("/v1/models")
         guard response.status != 401 else { throw CommandFailure(exitCode: 1, message: client.explain(response)) }
         let federation = KnownFederation(
-            name: discovery.federation, homeURL: url, homeSite: discovery.site, hasDataRules: discovery.dataRules ?? true,
+            name: discovery.federation, homeURL: url, homeSite: discovery.site, hasDataRules: discovery.dataRules,
             nodes: [NodeDiscovery.Node(site: discovery.site, node: discovery.node, api: url)]
-                + (discovery.nodes ?? []).prefix(NodeChooser.maxNodes))
+                + discovery.nodes.prefix(NodeChooser.maxNodes))
         try files.write(encode(federation), to: files.federationFile)
         return federation
     }

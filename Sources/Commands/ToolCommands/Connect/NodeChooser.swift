@@ -131,7 +131,7 @@ final class NodeChooser {
                     return
                 }
                 if let challenge { node.knowsToken = discovery.proof == challenge.proof }
-                node.state = isReady && discovery.draining != true && discovery.cutOff != true ? .ready : .draining
+                node.state = isReady && !discovery.draining && !discovery.cutOff ? .ready : .draining
                 if isReady { updateNodes(discovery, from: node) }
                 return
             } catch {
@@ -151,9 +151,9 @@ final class NodeChooser {
     /// home site.
     private func updateNodes(_ discovery: NodeDiscovery, from source: EntryNode) {
         let before = federation
-        let listed = Array((discovery.nodes ?? []).prefix(Self.maxNodes))
+        let listed = Array(discovery.nodes.prefix(Self.maxNodes))
         if isHome(source) {
-            federation.hasDataRules = discovery.dataRules ?? true
+            federation.hasDataRules = discovery.dataRules
             let retained = nodes.filter {
                 $0.url == federation.homeURL || $0.problem == nil || $0.isBeingProbed || !$0.inFlight.isEmpty
             }

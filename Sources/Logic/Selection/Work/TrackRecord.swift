@@ -1,7 +1,7 @@
 import Base
 
 /// How the estimates for one candidate have turned out, as sums over the requests that it answered.
-public struct TrackRecord: Sendable, Equatable, Encodable {
+public struct TrackRecord: Sendable, Equatable, Codable {
     public private(set) var promptTokens = 0
     /// As the node expected them, and as the servers reported them.
     public private(set) var expectedCachedTokens = 0

@@ -1,3 +1,5 @@
+import Base
+
 /// What a site has served for other sites and received from them: the response of `GET /mesh/usage/sites`.
 package struct SiteUsage: Codable, Sendable {
     package enum Direction: String, Codable, Sendable, CaseIterable {
@@ -48,7 +50,7 @@ package struct SiteUsage: Codable, Sendable {
     package struct Node: Codable, Sendable {
         package let node: String
         /// Why its records are missing from the rows.
-        package let problem: String?
+        @Omitted package var problem: String?
 
         package init(node: String, problem: String?) {
             self.node = node
