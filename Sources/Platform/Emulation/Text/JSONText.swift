@@ -1,4 +1,5 @@
 import Base
+import Transport
 
 /// Helpers for slicing JSON (RFC 8259) that has already been validated.
 enum JSONText {
@@ -13,46 +14,9 @@ enum JSONText {
     /// - Parameter limit: the maximum number of ranges to return. Pass one more than is allowed to detect an excess.
     static func elements(_ array: UnsafeRawBufferPointer, limit: Int) -> [Range<Int>] {
         var found: [Range<Int>] = []
-        var depth = 0
-        var start = -1
-        var end = 0
-        var inString = false
-        var escaped = false
-        func close() {
-            if start >= 0, found.count < limit { found.append(start..<end) }
-            start = -1
-        }
-        for (position, byte) in array.enumerated() {
-            if inString {
-                if escaped {
-                    escaped = false
-                } else if byte == UInt8(ascii: "\\") {
-                    escaped = true
-                } else {
-                    inString = byte != UInt8(ascii: "\"")
-                }
-                end = position + 1
-                continue
-            }
-            switch byte {
-            case 0x20, 0x09, 0x0a, 0x0d: continue
-            case UInt8(ascii: ",") where depth == 1:
-                close()
-                continue
-            case UInt8(ascii: "["), UInt8(ascii: "{"):
-                depth += 1
-                if depth == 1 { continue }
-            case UInt8(ascii: "]"), UInt8(ascii: "}"):
-                depth -= 1
-                if depth == 0 {
-                    close()
-                    continue
-                }
-            case UInt8(ascii: "\""): inString = true
-            default: break
-            }
-            if start < 0 { start = position }
-            end = position + 1
+        // The array is valid, so this cannot fail.
+        try? JSONScanner.array(array, in: 0..<array.count) { range, _ in
+            if found.count < limit { found.append(range) }
         }
         return found
     }
