@@ -17,29 +17,26 @@ extension AccessCapability {
             "keys", .get, "/v1/keys", role: .user, handler: listKeys,
             .init(
                 .keys, "List your keys", query: [.init(name: "all", text: "`true` lists all users' keys; operators only")],
-                response: ["object": .text, "data": [.key([])], "replicasAway": .replicasAway]))
+                response: .of(Replicated<KeyList>.self)))
         registry.route(
             "keys", .post, "/v1/keys", role: .user, handler: makeKey,
             .init(
                 .keys, "Create a key", text: "The key is returned in `key`, in this response only.",
                 body: .init(schema: .keyRequest, example: #"{"name":"notebook","expiresInSeconds":604800}"#),
-                response: .key([("key", .text), ("warnings", [.text]), ("replicasAway", .replicasAway)]), status: 201))
+                response: .of(Replicated<CreatedKey>.self), status: 201))
         registry.route(
             "keyExtension", .post, "/mesh/keys/{id}/extend", role: .operate, handler: extendKey,
             .init(
                 .operators, "Give a key the lifetime of a new one",
                 text: "`{id}` is the key's id or name. Not for the keys of people who log in at an identity provider.",
                 body: .init(schema: ["expiresInSeconds": .keyLifetime], example: "{}"),
-                response: [
-                    "id": .text, "name": .text, "owner": .text, "expiresAt": .time, "warnings": [.text],
-                    "replicasAway": .replicasAway,
-                ]))
+                response: .of(Replicated<ExtendedKey>.self)))
         registry.route(
             "key", .delete, "/v1/keys/{id}", role: .user, handler: revokeKey,
             .init(
                 .keys, "Revoke a key",
                 text: "`{id}` is the key's id or name. Users can revoke their own keys, operators any key.",
-                response: ["id": .text, "object": .text, "deleted": .boolean, "replicasAway": .replicasAway]))
+                response: .of(Replicated<RevokedKey>.self)))
         registry.route(
             "projects", .get, "/v1/projects", role: .user, handler: listProjects,
             .init(
@@ -114,14 +111,8 @@ extension AccessCapability {
         log.info("key \(created.key.id) created by \(caller.name)")
         let warnings = keys.lifetimeWarnings(
             of: created.key, asked: request.expiresInSeconds, nowSeconds: created.key.createdAt)
-        let away = await api.shareChanges()
-        await call.json(
-            JSONWriter.object {
-                $0.field("key", created.text)
-                $0.field("warnings", warnings)
-                describe(created.key, tokensToday: 0, &$0)
-                $0.field(replicasAway: away)
-            }, status: 201)
+        let response = CreatedKey(KeySecret(key: created.text, warnings: warnings), describe(created.key, tokensToday: 0))
+        await call.respond(Replicated(response, away: await api.shareChanges()), status: 201)
     }
 
     /// `POST /mesh/keys/{id}/extend`: the key's holder changes nothing.
@@ -142,16 +133,9 @@ extension AccessCapability {
         }
         let end = Timestamp.text(seconds: key.expiresAt)
         audit.record(.operator, actor: call.actor, subject: "key \(key.id)", detail: "extended, until \(end)")
-        let away = await api.shareChanges()
-        await call.json(
-            JSONWriter.object {
-                $0.field("id", key.id)
-                $0.field("name", key.name)
-                $0.field("owner", key.owner.current.user.identity.username)
-                $0.field("expiresAt", end)
-                $0.field("warnings", access.keys.lifetimeWarnings(of: key, asked: seconds, nowSeconds: now))
-                $0.field(replicasAway: away)
-            })
+        let warnings = access.keys.lifetimeWarnings(of: key, asked: seconds, nowSeconds: now)
+        let response = ExtendedKey(describe(key, tokensToday: 0), warnings: warnings)
+        await call.respond(Replicated(response, away: await api.shareChanges()))
     }
 
     /// `GET /v1/keys`: lists the caller's keys. Operators can list all keys with `?all=true`.
@@ -164,12 +148,8 @@ extension AccessCapability {
         }
         let subject = all ? nil : caller.user.identity.subject
         let (tokensToday, away) = await siteKeyUse(of: subject)
-        await call.json(
-            JSONWriter.object { root in
-                root.field("object", "list")
-                root.objects("data", keys.list(of: subject)) { describe($1, tokensToday: tokensToday[$1.id] ?? 0, &$0) }
-                root.field(replicasAway: away)
-            })
+        let listed = keys.list(of: subject).map { describe($0, tokensToday: tokensToday[$0.id] ?? 0) }
+        await call.respond(Replicated(KeyList(listed), away: away))
     }
 
     /// `DELETE /v1/keys/{id}`: users can revoke their own keys, operators any key.
@@ -186,14 +166,7 @@ extension AccessCapability {
         }
         endWork(of: key, by: caller.user.identity.auditName)
         log.info("key \(key.id) of \(key.owner.current.user.identity.username) revoked by \(caller.name)")
-        let away = await api.shareChanges()
-        await call.json(
-            JSONWriter.object {
-                $0.field("id", key.id)
-                $0.field("object", "key")
-                $0.field("deleted", true)
-                $0.field(replicasAway: away)
-            })
+        await call.respond(Replicated(RevokedKey(id: key.id), away: await api.shareChanges()))
     }
 
     /// Records that a key was revoked, and ends its queued requests.
@@ -219,29 +192,26 @@ extension AccessCapability {
     }
 
     /// - Parameter tokensToday: from the accounts. For a key with a limit, the count of that limit is shown instead.
-    private func describe(_ key: APIKey, tokensToday: Int, _ writer: inout JSONWriter) {
-        let used = key.used
-        writer.field("id", key.id)
-        writer.field("object", "key")
-        writer.field("name", key.name)
-        writer.field("owner", key.owner.current.user.identity.username)
-        writer.field("createdAt", Timestamp.text(seconds: key.createdAt))
-        writer.field("expiresAt", Timestamp.text(seconds: key.expiresAt))
-        writer.field("lastUsedAt", used.lastUsedAt == 0 ? nil : Timestamp.text(seconds: used.lastUsedAt))
-        writer.field("models", orNull: key.limits.models)
-        writer.field("project", key.limits.project)
-        writer.field("tokensPerDay", key.limits.tokensPerDay)
+    private func describe(_ key: APIKey, tokensToday: Int) -> ListedKey {
+        var listed = ListedKey(
+            id: key.id, name: key.name, owner: key.owner.current.user.identity.username, createdAt: key.createdAt,
+            expiresAt: key.expiresAt, state: state(of: key))
+        let lastUsedAt = key.used.lastUsedAt
+        listed.lastUsedAt = lastUsedAt == 0 ? nil : Timestamp.text(seconds: lastUsedAt)
+        listed.models = key.limits.models
+        listed.project = key.limits.project
+        listed.networks = key.limits.networks
+        listed.tokensPerDay = key.limits.tokensPerDay
         // A replica knows only its own part of that count.
         let limit = api.replicas == nil ? key.limits.tokensPerDay : nil
         let spent = limit.flatMap {
             meshState.quotas?.spentToday(byKey: key.id, of: $0, now: mesh_realtime_ns() / 1_000_000)
         }
-        writer.field("tokensToday", spent ?? tokensToday)
-        writer.field("networks", orNull: key.limits.networks)
-        writer.field("state", state(of: key).rawValue)
+        listed.tokensToday = spent ?? tokensToday
+        return listed
     }
 
-    private func state(of key: APIKey) -> KeyState {
+    private func state(of key: APIKey) -> ListedKey.State {
         let now = wallSeconds()
         guard let refusal = access.keys.refusal(of: key, nowSeconds: now) else {
             let (blocks, owner) = (meshState.blocks.current, key.owner.current.user.identity)
@@ -256,25 +226,7 @@ extension AccessCapability {
     }
 }
 
-/// Whether a key works now, or why not.
-private enum KeyState: String, CaseIterable {
-    case active, blocked, expired, ownerRemoved
-    /// Until its owner logs in again, and is admitted.
-    case suspended
-}
-
 extension Schema {
-    fileprivate static func key(_ more: [(String, Schema)]) -> Schema {
-        .object(
-            more + [
-                ("id", .text), ("object", .text), ("name", .text), ("owner", .text), ("createdAt", .time),
-                ("expiresAt", .time),
-                ("lastUsedAt", .maybe(.time)), ("models", .maybe([.text])), ("project", .maybe(.text)),
-                ("tokensPerDay", .maybe(.integer)), ("tokensToday", .integer), ("networks", .maybe([.text])),
-                ("state", .enumeration(KeyState.self)),
-            ])
-    }
-
     fileprivate static let keyLifetime = Schema.optional(.maybe(.seconds(KeyLifetime.secondsRange)))
 
     fileprivate static let keyRequest: Schema = [

@@ -19,25 +19,6 @@ package enum KeysCommand {
         var networks: [String]?
     }
 
-    package struct Key: Decodable {
-        package var id: String
-        var name: String
-        var key: String?
-        var owner: String?
-        var createdAt: String?
-        package var expiresAt: String?
-        var lastUsedAt: String?
-        var models: [String]?
-        var project: String?
-        var tokensPerDay: Int?
-        var tokensToday: Int?
-        var networks: [String]?
-        var state: String?
-        var warnings: [String]?
-    }
-
-    package struct Keys: Decodable { package var data: [Key] }
-
     /// The response of `/v1/whoami`.
     package struct Identity: Decodable {
         package var username: String?
@@ -55,8 +36,6 @@ package enum KeysCommand {
         }
     }
 
-    private struct Revoked: Decodable { var id: String }
-
     package static func create(_ invocation: Invocation) throws(CommandFailure) {
         let request = CreateKeyRequest(
             name: invocation.positional(CommandSpecification.keyName) ?? "",
@@ -66,17 +45,18 @@ package enum KeysCommand {
         let client = try NodeClient(invocation)
         let body = try client.post(path, request)
         if invocation.flag(.json) { return Output.writeLine(body) }
-        let (created, key) = try secret(body)
-        printWarnings(of: created)
-        if let owner = created.owner.map({ Quoting.cut($0) }), Identity(of: client)?.role == "operator" {
+        let created = try createdKey(body)
+        print(warnings: created.warnings)
+        if Identity(of: client)?.role == "operator" {
+            let owner = Quoting.cut(created.owner)
             Output.note(
                 "warning: this key belongs to \(owner), and shares its files and usage with all keys of \(owner). "
                     + "For another person: meshnode users add NAME --key")
         }
         Output.note(
-            "key \(Quoting.cut(created.id)) (\(Quoting.cut(created.name))), expires \(created.expiresAt.map { Quoting.cut($0) } ?? "never"); it is shown only once:"
+            "key \(Quoting.cut(created.id)) (\(Quoting.cut(created.name))), expires \(Quoting.cut(created.expiresAt)); it is shown only once:"
         )
-        Output.write(key + "\n")
+        Output.write(created.key + "\n")
     }
 
     package static func extend(_ invocation: Invocation) throws(CommandFailure) {
@@ -84,11 +64,10 @@ package enum KeysCommand {
         let request = ["expiresInSeconds": try lifetimeSeconds(invocation)]
         let body = try NodeClient(invocation).post("/mesh/keys/\(name)/extend", request)
         if invocation.flag(.json) { return Output.writeLine(body) }
-        let key = try decode(Key.self, body)
-        printWarnings(of: key)
+        let key = try decode(ExtendedKey.self, body)
+        print(warnings: key.warnings)
         Output.write(
-            "key \(Quoting.cut(key.id)) of \(Quoting.cut(key.owner ?? "-")) is valid until \(Quoting.cut(key.expiresAt ?? "-"))\n"
-        )
+            "key \(Quoting.cut(key.id)) of \(Quoting.cut(key.owner)) is valid until \(Quoting.cut(key.expiresAt))\n")
     }
 
     /// The lifetime that `--days` or `--expires` asks for.
@@ -105,17 +84,17 @@ package enum KeysCommand {
         return seconds
     }
 
-    private static func printWarnings(of key: Key) {
-        for warning in key.warnings ?? [] { Output.note("warning: \(Quoting.cut(warning, scalars: maxWarningScalars))") }
+    private static func print(warnings: [String]) {
+        for warning in warnings { Output.note("warning: \(Quoting.cut(warning, scalars: maxWarningScalars))") }
     }
 
     /// Reads the response to the creation of a key, the only one that contains its secret.
-    package static func secret(_ body: [UInt8]) throws(CommandFailure) -> (Key, String) {
-        let created = try decode(Key.self, body)
-        guard let key = created.key, Names.isVisible(key) else {
+    package static func createdKey(_ body: [UInt8]) throws(CommandFailure) -> CreatedKey {
+        let created = try decode(CreatedKey.self, body)
+        guard Names.isVisible(created.key) else {
             throw CommandFailure(exitCode: 1, message: "the node returned no valid key")
         }
-        return (created, key)
+        return created
     }
 
     package static func list(_ invocation: Invocation) throws(CommandFailure) {
@@ -124,12 +103,12 @@ package enum KeysCommand {
         var table = Table([
             "ID", "NAME", "OWNER", "CREATED", "EXPIRES", "LAST USED", "MODELS", "TOKENS TODAY", "NETWORKS", "STATE",
         ])
-        for key in try decode(Keys.self, body).data {
+        for key in try decode(KeyList.self, body).data {
             let limit = key.tokensPerDay.map { " of \($0)" } ?? ""
             table.add([
-                key.id, key.name, key.owner ?? "-", key.createdAt ?? "-", key.expiresAt ?? "-", key.lastUsedAt ?? "never",
+                key.id, key.name, key.owner, key.createdAt, key.expiresAt, key.lastUsedAt ?? "never",
                 listText(key.models), short(key.tokensToday) + limit, listText(key.networks),
-                key.state == "ownerRemoved" ? "owner removed" : key.state ?? "-",
+                key.state == "ownerRemoved" ? "owner removed" : key.state,
             ])
         }
         Output.write(table.isEmpty ? "no keys\n" : table.text)
@@ -138,7 +117,7 @@ package enum KeysCommand {
     package static func revoke(_ invocation: Invocation) throws(CommandFailure) {
         let name = invocation.positional(CommandSpecification.keyID) ?? ""
         let body = try NodeClient(invocation).get("\(path)/\(percentEncoded(name))", method: "DELETE")
-        Output.write("revoked \(Quoting.cut(JSONCoding.decode(Revoked.self, body)?.id ?? name))\n")
+        Output.write("revoked \(Quoting.cut(JSONCoding.decode(RevokedKey.self, body)?.id ?? name))\n")
     }
 
     private static func listText(_ list: [String]?) -> String {

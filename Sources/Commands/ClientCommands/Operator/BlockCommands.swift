@@ -55,7 +55,7 @@ package enum BlockCommands {
             let active = try decode(BlockList.self, client.get(path)).blocks.filter { $0.kind == idOrKind }
             var found = active.first { $0.subject.lowercased() == subject.lowercased() }
             if found == nil, idOrKind == "key" {
-                let named = try decode(KeysCommand.Keys.self, client.get("\(KeysCommand.path)?all=true")).data
+                let named = try decode(KeyList.self, client.get("\(KeysCommand.path)?all=true")).data
                 found = active.first { block in named.contains { $0.name == subject && $0.id == block.subject } }
             }
             guard let block = found else {

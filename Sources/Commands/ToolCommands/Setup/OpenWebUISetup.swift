@@ -1,3 +1,4 @@
+import APITypes
 import Base
 import ClientCommands
 import ClientSetup
@@ -65,7 +66,7 @@ package struct OpenWebUISetup {
     func ownKey(for target: ClientTarget, now: Int64) throws(CommandFailure) -> (key: String, summary: String)? {
         guard let node = own?.asOperator else { return nil }
         if let given = user.apiKey { return (given, ClientKey.givenSummary) }
-        let listed = try decode(KeysCommand.Keys.self, node.get("\(KeysCommand.path)?all=true")).data
+        let listed = try decode(KeyList.self, node.get("\(KeysCommand.path)?all=true")).data
         if let kept = ClientKey.keep(OpenWebUI.storedKey(target), among: listed, now: now) { return kept }
         let (key, expiresAt) = try UsersCommand.makeKey(for: Self.person, at: node)
         return (key, "made for the person \(Self.person), valid until \(Quoting.cut(expiresAt))")

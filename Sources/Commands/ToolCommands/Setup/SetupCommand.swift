@@ -310,10 +310,10 @@ extension ClientKey {
     }
 
     /// Returns a stored key if the node lists it, and it needs no renewal.
-    static func keep(_ key: String?, among listed: [KeysCommand.Key], now: Int64) -> (key: String, summary: String)? {
+    static func keep(_ key: String?, among listed: [ListedKey], now: Int64) -> (key: String, summary: String)? {
         guard let key, let existing = listed.first(where: { $0.id == id(of: key) }) else { return nil }
-        if let end = existing.expiresAt.flatMap(Timestamp.seconds(_:)), end - now < renewalSeconds { return nil }
-        return (key, "kept, \(describe(existing))")
+        if let end = Timestamp.seconds(existing.expiresAt), end - now < renewalSeconds { return nil }
+        return (key, "kept, valid until \(Quoting.cut(existing.expiresAt))")
     }
 
     /// Returns the stored key if the node still accepts it, or else creates a new one. A user who has only a key cannot create another, and
@@ -324,23 +324,18 @@ extension ClientKey {
             return (given, Self.givenSummary)
         }
         let text = try read()
-        let listed = try decode(KeysCommand.Keys.self, user.get(KeysCommand.path)).data
+        let listed = try decode(KeyList.self, user.get(KeysCommand.path)).data
         if let kept = Self.keep(VariableSettings.value(of: Self.variable, in: text), among: listed, now: now) { return kept }
         let request = KeysCommand.CreateKeyRequest(
             named: "clients on \(NodeName.machine ?? "a machine")".prefix(64).description)
-        let response = try user.post(KeysCommand.path, request)
-        let (created, key) = try KeysCommand.secret(response)
-        try store(key)
-        return (key, "made, \(Self.describe(created))")
+        let created = try KeysCommand.createdKey(user.post(KeysCommand.path, request))
+        try store(created.key)
+        return (created.key, "made, valid until \(Quoting.cut(created.expiresAt))")
     }
 
     /// Extracts the id from a key of the form `mk_SITE_ID_SECRET`.
     static func id(of key: String) -> String? {
         let parts = key.split(separator: "_", maxSplits: 3)
         return parts.count == 4 ? String(parts[2]) : nil
-    }
-
-    private static func describe(_ key: KeysCommand.Key) -> String {
-        key.expiresAt.map { "valid until \(Quoting.cut($0))" } ?? "no expiry"
     }
 }
