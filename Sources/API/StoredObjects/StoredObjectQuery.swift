@@ -1,3 +1,4 @@
+import Base
 import CLinux
 import FoundationEssentials
 import Gossip
@@ -36,7 +37,7 @@ package struct StoredObjectQuery: Codable, Sendable {
     /// Maximum size of an encoded query.
     package static let maxBytes = 16_384
 
-    package func encode() -> [UInt8] { (try? JSONEncoder().encode(self)).map { Array($0) } ?? [] }
+    package func encode() -> [UInt8] { JSONCoding.encode(self) ?? [] }
 
     package static func decode(_ bytes: [UInt8]) -> StoredObjectQuery? {
         JSONCoding.decode(StoredObjectQuery.self, bytes)

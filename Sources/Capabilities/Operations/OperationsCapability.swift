@@ -31,7 +31,7 @@ package struct OperationsCapability: Capability {
         registerConsole(in: &registry)
         registerNodeRoutes(in: &registry)
         registerMaintenance(in: &registry)
-        registry.peerRoutes += healthExchange.routes
+        registry.peerRoutes.append(healthExchange.route)
     }
 
     package func start() {

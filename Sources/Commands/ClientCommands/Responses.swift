@@ -1,4 +1,5 @@
 import APITypes
+import Base
 import Configuration
 import OperatingSystem
 

@@ -12,14 +12,14 @@ package struct NodeHealth: Codable, Sendable, Equatable {
     package var heldEntries: Int
     /// How long a new Globus task would wait to be submitted to Globus Compute, at the slowest endpoint; nil without endpoints.
     package var globusQueueSeconds: Double?
-    /// Whether it serves only its own users with its own models; nil from older versions.
+    /// Whether it serves only its own users with its own models.
     package var isIsolated: Bool?
     /// Interactive requests that entered at the node in the last 15 minutes. `failures` counts those that the mesh failed, and `lastFailure` is
     /// the latest error.
     package var requests: Int?
     package var failures: Int?
     package var lastFailure: String?
-    /// The same requests by model and site; nil from older versions.
+    /// The same requests by model and site.
     package var outcomes: [RequestCounts]?
     /// The models for which its users have waited too long. It comes with `outcomes`.
     package var overdueWaits: [OverdueWait]?
@@ -33,7 +33,7 @@ package struct NodeHealth: Codable, Sendable, Equatable {
     package var wrongClocks: [String: Double]?
     /// Connections that it has closed at `limits.connections` since it started, if it did so in the last 15 minutes.
     package var refusedConnections: Int?
-    /// The number of its models that nodes of release 7408211 and earlier cannot see.
+    /// The number of its models that do not fit into its gossip record.
     package var modelsBeyondRecord: Int?
     /// The number of models that it has but cannot offer, and the first of them with the reason.
     package var unofferedModels: Int?

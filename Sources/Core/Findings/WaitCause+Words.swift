@@ -26,7 +26,7 @@ extension WaitCause {
 
 /// A number of waiting requests with their cause, such as "5 for a slot".
 ///
-/// - Parameter cause: as the API has it. An older node reports none.
+/// - Parameter cause: as the API has it.
 package func waitingText(_ count: Int, cause: String?) -> String {
     guard count > 0, let known = cause.flatMap(WaitCause.init) else { return "\(count)" }
     return "\(count) \(known.phrase)"

@@ -1,3 +1,4 @@
+import Base
 import Glibc
 
 /// A command's failure: a one-line message and an exit code, 2 for invalid input or usage and 1 otherwise.

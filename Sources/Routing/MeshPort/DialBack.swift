@@ -1,6 +1,5 @@
 import Base
 import CLinux
-import FoundationEssentials
 import Gossip
 import Transport
 
@@ -120,7 +119,7 @@ extension MeshPort {
         let request: DialBackRequest
         do throws(HTTPSyntaxError) {
             let range = try await exchange.readBody(limit: 256)
-            guard let body = try? JSONDecoder().decode(DialBackRequest.self, from: Data(Array(exchange.headBytes[range])))
+            guard let body = JSONCoding.decode(DialBackRequest.self, exchange.headBytes[range])
             else {
                 return await sendError(exchange, 400, "bad_body", "invalid body: expected a JSON object with a port")
             }
@@ -137,9 +136,9 @@ extension MeshPort {
         let response = DialBackResponse(
             result: result, dialled: target.description, at: mesh_realtime_ns() / 1_000_000,
             software: state.view.mesh[state.me]?.identity?.software)
-        guard let body = try? JSONEncoder().encode(response) else {
+        guard let body = JSONCoding.encode(response) else {
             return await sendError(exchange, 500, "internal", "cannot encode the response")
         }
-        await exchange.respond(status: 200, contentType: "application/json", body: Array(body))
+        await exchange.respond(status: 200, contentType: "application/json", body: body)
     }
 }

@@ -1,6 +1,5 @@
 import Base
 import CLinux
-import FoundationEssentials
 import Gossip
 
 /// Counts quota usage at this node, and lends and borrows shares of federation-wide limits (docs/internals/consistency.md).
@@ -119,11 +118,11 @@ extension QuotaLedger {
     /// The route that serves other nodes' quota requests.
     public var route: MeshRoute {
         MeshRoute(Self.path, bodyLimit: Self.messageBytes) { call in
-            guard let request = try? JSONDecoder().decode(QuotaLoanRequest.self, from: Data(call.body)),
+            guard let request = JSONCoding.decode(QuotaLoanRequest.self, call.body),
                 let reply = self.shared.reply(request, from: call.peer, wall: Self.wall),
-                let body = try? JSONEncoder().encode(reply)
+                let body = JSONCoding.encode(reply)
             else { return .refusal(400, "bad_body", "invalid quota request") }
-            return MeshResponse(200, "application/json", Array(body))
+            return MeshResponse(200, "application/json", body)
         }
     }
 
@@ -132,11 +131,11 @@ extension QuotaLedger {
     /// - Parameter post: sends a body to `path` on a node's mesh port. Returns the authenticated node's status and body, or nil after any error.
     public func connect(_ post: @escaping @Sendable (NodeID, [UInt8]) async -> (status: Int, body: [UInt8])?) {
         shared.connect { node, request in
-            guard let body = try? JSONEncoder().encode(request), let response = await post(node, Array(body)) else {
+            guard let body = JSONCoding.encode(request), let response = await post(node, body) else {
                 return nil
             }
             guard response.status == 200 else { return nil }
-            return try? JSONDecoder().decode(QuotaReply.self, from: Data(response.body))
+            return JSONCoding.decode(QuotaReply.self, response.body)
         }
     }
 
@@ -152,11 +151,11 @@ extension QuotaLedger {
     /// - Parameter post: as for `connect`, but to `monthPath`.
     public func connectMonths(_ post: @escaping @Sendable (NodeID, [UInt8]) async -> (status: Int, body: [UInt8])?) {
         months.connect { node, question in
-            guard let body = try? JSONEncoder().encode(question), let response = await post(node, Array(body)) else {
+            guard let body = JSONCoding.encode(question), let response = await post(node, body) else {
                 return nil
             }
             return response.status == 200
-                ? try? JSONDecoder().decode(MonthlyUsage.Tally.self, from: Data(response.body)) : nil
+                ? JSONCoding.decode(MonthlyUsage.Tally.self, response.body) : nil
         }
     }
 

@@ -1,5 +1,4 @@
 import Base
-import FoundationEssentials
 import Gossip
 
 /// The monthly limits that nodes share. Each day's limit is leased like any other, and this asks the other nodes what they used before.
@@ -178,12 +177,12 @@ final class SharedMonths: Sendable {
     /// The route on which other nodes ask.
     var route: MeshRoute {
         MeshRoute(QuotaLedger.monthPath, bodyLimit: QuotaLedger.questionBytes) { call in
-            guard let question = try? JSONDecoder().decode(Question.self, from: Data(call.body)),
+            guard let question = JSONCoding.decode(Question.self, call.body),
                 question.key.site ?? call.peer.site == call.peer.site
             else { return .refusal(400, "bad_body", "invalid question about a monthly quota") }
             let tally = self.state.withLock { $0.entries[question.key]?.usage.tally(on: question.day) }
-            let body = try? JSONEncoder().encode(tally ?? .empty(on: question.day))
-            return MeshResponse(200, "application/json", Array(body ?? Data()))
+            let body = JSONCoding.encode(tally ?? .empty(on: question.day))
+            return MeshResponse(200, "application/json", body ?? [])
         }
     }
 

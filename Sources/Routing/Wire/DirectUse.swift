@@ -1,5 +1,4 @@
 import Base
-import FoundationEssentials
 
 /// A request that was submitted to a site's endpoint without the site's node.
 public struct DirectUse: Codable, Sendable, Equatable {
@@ -12,11 +11,11 @@ public struct DirectUse: Codable, Sendable, Equatable {
 
 extension DirectUse {
     /// Returns nil only if JSON encoding fails.
-    public static func encode(_ uses: [DirectUse]) -> [UInt8]? { (try? JSONEncoder().encode(uses)).map { Array($0) } }
+    public static func encode(_ uses: [DirectUse]) -> [UInt8]? { JSONCoding.encode(uses) }
 
     /// Returns nil unless the bytes are a list of at most `maxPerSite` uses whose strings have at most 512 bytes.
     public static func decode(_ bytes: [UInt8]) -> [DirectUse]? {
-        guard let uses = try? JSONDecoder().decode([DirectUse].self, from: Data(bytes)),
+        guard let uses = JSONCoding.decode([DirectUse].self, bytes),
             uses.count <= DirectUses.maxPerSite,
             uses.allSatisfy({ [$0.requestID, $0.user, $0.model].allSatisfy { $0.utf8.count <= 512 } })
         else { return nil }

@@ -1,5 +1,6 @@
 import API
 import APITypes
+import Base
 import OperatingSystem
 
 /// A request to invite a site.

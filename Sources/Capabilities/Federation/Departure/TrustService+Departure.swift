@@ -1,5 +1,6 @@
 import API
 import APITypes
+import Base
 import Gossip
 import Membership
 import NodeCore

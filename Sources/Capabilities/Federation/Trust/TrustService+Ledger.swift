@@ -1,5 +1,5 @@
+import Base
 import CLinux
-import FoundationEssentials
 import Gossip
 import Membership
 import NodeCore
@@ -265,7 +265,7 @@ struct StatementExchange: Codable, Sendable, Equatable {
     /// 16 bytes of a token's SHA-256, in hexadecimal.
     static func name(of token: [UInt8]) -> String { Digest.hex(Array(Digest.sha256(token).prefix(16))) }
 
-    func encode() -> [UInt8] { (try? JSONEncoder().encode(self)).map { Array($0) } ?? [] }
+    func encode() -> [UInt8] { JSONCoding.encode(self) ?? [] }
 
     /// Decodes a message; nil if it is invalid or exceeds the limits.
     static func decode(_ bytes: [UInt8]) -> StatementExchange? {

@@ -2,7 +2,6 @@ import API
 import APITypes
 import Base
 import CLinux
-import FoundationEssentials
 import Gossip
 import NodeCore
 import OperatingSystem
@@ -36,10 +35,10 @@ extension FirstCapability {
     }
 
     private static func jsonResponse(_ value: some Encodable) -> MeshResponse {
-        guard let body = try? JSONEncoder().encode(value) else {
+        guard let body = JSONCoding.encode(value) else {
             return .refusal(500, "internal_error", "cannot encode the batch's status")
         }
-        return MeshResponse(200, "application/json", Array(body))
+        return MeshResponse(200, "application/json", body)
     }
 
     private func begin(

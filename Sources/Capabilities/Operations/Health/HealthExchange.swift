@@ -26,28 +26,24 @@ struct HealthExchange {
     let clocks: ClockSkewTable
 
     /// The path on the mesh port. The request is empty, and the response is a `NodeHealth`.
-    private static let path: StaticString = "/meshnode/v1/health"
-    /// The path of the report that includes `outcomes`, which exceed the 4096 bytes that earlier versions read.
-    private static let outcomesPath: StaticString = "/meshnode/v2/health"
+    private static let path: StaticString = "/meshnode/v2/health"
     private static let maxResponseBytes = 1 << 20
     private static let timeoutSeconds = 3.0
 
-    var routes: [MeshRoute] { [route(Self.path, withOutcomes: false), route(Self.outcomesPath, withOutcomes: true)] }
-
-    private func route(_ path: StaticString, withOutcomes: Bool) -> MeshRoute {
-        MeshRoute(path, bodyLimit: 0) { call in
+    var route: MeshRoute {
+        MeshRoute(Self.path, bodyLimit: 0) { call in
             guard call.peer.federation == nil else {
                 return .refusal(403, "other_federation", "this route is only for nodes of the federation")
             }
-            let body = Task.detached { try? JSONEncoder().encode(localHealth(withOutcomes: withOutcomes)) }
+            let body = Task.detached { JSONCoding.encode(localHealth()) }
             guard let body = await body.value else {
                 return .refusal(500, "internal", "cannot encode the response")
             }
-            return MeshResponse(200, "application/json", Array(body))
+            return MeshResponse(200, "application/json", body)
         }
     }
 
-    private func localHealth(withOutcomes: Bool) -> NodeHealth {
+    private func localHealth() -> NodeHealth {
         var health = NodeHealth(
             at: mesh_realtime_ns() / 1_000_000, stateFreeBytes: state.freeBytes, heldEntries: state.queuedCount)
         health.isIsolated = meshState.blocks.current?.isolation(nowSeconds: wallSeconds()) != nil
@@ -58,13 +54,8 @@ struct HealthExchange {
         let outcomes = api.recorder.recent.counts(now: mesh_monotonic_ns())
         let sum = outcomes.filter { $0.site == nil }.reduce(into: RequestCounts(model: "")) { $0.add($1) }
         (health.requests, health.failures, health.lastFailure) = (sum.answered + sum.failures, sum.failures, sum.reason)
-        if withOutcomes {
-            health.outcomes = outcomes
-            health.overdueWaits = api.recorder.recent.waits.overdue(now: mesh_monotonic_ns())
-        } else {
-            // Versions that ask without outcomes know no jobs either.
-            health.jobProblems = nil
-        }
+        health.outcomes = outcomes
+        health.overdueWaits = api.recorder.recent.waits.overdue(now: mesh_monotonic_ns())
         return health
     }
 
@@ -94,11 +85,11 @@ struct HealthExchange {
             for await result in group { results.append(result) }
             return results
         }
-        return [HealthResult(node: meshState.me, health: localHealth(withOutcomes: true), clockAheadSeconds: 0)]
+        return [HealthResult(node: meshState.me, health: localHealth(), clockAheadSeconds: 0)]
             + results.sorted { $0.node < $1.node }
     }
 
-    private func query(_ node: NodeView, withOutcomes: Bool = true) async -> HealthResult {
+    private func query(_ node: NodeView) async -> HealthResult {
         guard let address = node.identity?.mesh else {
             return HealthResult(node: node.id, problem: "its address is unknown")
         }
@@ -108,15 +99,11 @@ struct HealthExchange {
             try await mesh.awaitTurn(for: Contact(node: node.id, address: address), seconds: Self.timeoutSeconds / 2)
             startedAt = mesh_realtime_ns()
             response = try await mesh.post(
-                withOutcomes ? Self.outcomesPath : Self.path, to: node.id, at: address, body: [],
-                limit: Self.maxResponseBytes,
-                seconds: Self.timeoutSeconds)
+                Self.path, to: node.id, at: address, body: [], limit: Self.maxResponseBytes, seconds: Self.timeoutSeconds)
         } catch { return HealthResult(node: node.id, problem: error.message) }
-        if withOutcomes, response.status == 404 { return await query(node, withOutcomes: false) }
         let endedAt = mesh_realtime_ns()
         guard response.status == 200, var health = JSONCoding.decode(NodeHealth.self, response.body) else {
-            let problem = response.status == 404 ? "its version does not report health" : "it answered \(response.status)"
-            return HealthResult(node: node.id, problem: problem)
+            return HealthResult(node: node.id, problem: "it answered \(response.status)")
         }
         health.revocation = nil
         // Assume that it read its clock halfway through the exchange.

@@ -1,6 +1,6 @@
 import API
 import APITypes
-import FoundationEssentials
+import Base
 import Gossip
 import NodeCore
 import OperatingSystem
@@ -104,10 +104,10 @@ package struct RequestLookup {
             let requestID = String(decoding: call.body, as: UTF8.self)
             do throws(StorageError) {
                 let lookupResponse = try await lookUp(requestID, for: "\(call.peer)")
-                guard let body = try? JSONEncoder().encode(lookupResponse) else {
+                guard let body = JSONCoding.encode(lookupResponse) else {
                     return .refusal(500, "internal", "cannot encode the response")
                 }
-                return MeshResponse(200, "application/json", Array(body))
+                return MeshResponse(200, "application/json", body)
             } catch { return .refusal(503, "storage_unavailable", "the request history is temporarily unavailable") }
         }
     }

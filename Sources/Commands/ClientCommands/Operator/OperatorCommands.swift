@@ -1,4 +1,5 @@
 import APITypes
+import Base
 import CLinux
 import CommandLine
 import Configuration

@@ -2,6 +2,7 @@ import Access
 import AccessSettings
 import Backends
 import BackendsSettings
+import Base
 import CLinux
 import Configuration
 import Findings

@@ -1,3 +1,4 @@
+import Base
 import ClientCommands
 import CommandLine
 import Configuration

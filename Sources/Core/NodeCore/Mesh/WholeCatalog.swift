@@ -1,3 +1,4 @@
+import Base
 import FoundationEssentials
 import Gossip
 import Trust
@@ -34,7 +35,7 @@ struct WholeCatalog: Codable, Equatable {
 
     /// Decodes a peer's text. Returns nil unless it has this digest and is within the limits.
     static func catalog(in bytes: [UInt8], digest: String) -> Catalog? {
-        guard Self.digest(of: bytes) == digest, let whole = try? JSONDecoder().decode(Self.self, from: Data(bytes)),
+        guard Self.digest(of: bytes) == digest, let whole = JSONCoding.decode(Self.self, bytes),
             whole.groups.reduce(0, { $0 + 1 + $1.otherIDs.count }) <= Catalog.maxModels
         else { return nil }
         var catalog = whole.rest

@@ -188,8 +188,6 @@ extension Receipt {
 
     /// Encodes a value as one line of JSON with sorted keys.
     public static func json(_ value: some Encodable) -> String? {
-        let encoder = JSONEncoder()
-        encoder.outputFormatting = [.sortedKeys, .withoutEscapingSlashes]
-        return (try? encoder.encode(value)).map { String(decoding: $0, as: UTF8.self) }
+        JSONCoding.encode(value).map { String(decoding: $0, as: UTF8.self) }
     }
 }

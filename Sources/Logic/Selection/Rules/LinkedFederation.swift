@@ -1,3 +1,4 @@
+import Base
 import FoundationEssentials
 import Gossip
 
@@ -82,11 +83,11 @@ public struct LinkList: Codable, Sendable, Equatable {
     /// The path of the list on the mesh port.
     public static let path: StaticString = "/meshnode/v1/link"
 
-    public func encode() -> [UInt8] { (try? JSONEncoder().encode(self)).map { Array($0) } ?? [] }
+    public func encode() -> [UInt8] { JSONCoding.encode(self) ?? [] }
 
     /// Returns nil if the bytes are not a list of this federation or exceed the limits.
     public static func decode(_ bytes: [UInt8], of federation: String) -> LinkList? {
-        guard bytes.count <= maxBytes, let list = try? JSONDecoder().decode(LinkList.self, from: Data(bytes)),
+        guard bytes.count <= maxBytes, let list = JSONCoding.decode(LinkList.self, bytes),
             list.federation == federation, list.nodes.count <= maxNodes,
             list.vouches.count <= Vouching.maxDomains,
             list.nodes.allSatisfy({ node in

@@ -1,3 +1,4 @@
+import Base
 import FoundationEssentials
 
 /// A declaration from a federation's operator to all nodes. It is distributed as a JWS (`Statement.type`) signed by a federation root or an
@@ -163,7 +164,7 @@ extension Statement {
         do throws(TrustError) {
             parsed = try JWS.parse(token, maxBytes: maximumBytes)
         } catch { throw .malformed }
-        guard parsed.type == type, let statement = try? JSONDecoder().decode(Statement.self, from: Data(parsed.payload)),
+        guard parsed.type == type, let statement = JSONCoding.decode(Statement.self, parsed.payload),
             statement.isWithinLimits
         else { throw .malformed }
         return (statement, parsed)
