@@ -45,14 +45,7 @@ extension BatchesCapability {
             .init(
                 .mesh, "All users' batches at this node: the unfinished first, then the newest",
                 text: "At most \(Self.maxListedBatches), and without their content.",
-                response: [
-                    "data": [
-                        [
-                            "id": .text, "user": .text, "model": .maybe(.text), "status": .enumeration(BatchStatus.self),
-                            "created_at": .integer, "mesh": .object(Schema.batchProgress),
-                        ]
-                    ]
-                ]))
+                response: .of(NodeBatches.self)))
     }
 
     private static let maxListedBatches = 200
@@ -60,10 +53,8 @@ extension BatchesCapability {
     private func listAllBatches(_ call: HTTPCall) async throws(APIError) {
         let jobs = try requireManager().all.map { (rank: $0.state.status.isFinal ? 0 : 1, job: $0) }
             .sorted { ($0.rank, $0.job.manifest.createdAt, $0.job.id) > ($1.rank, $1.job.manifest.createdAt, $1.job.id) }
-        await call.json(
-            JSONWriter.object {
-                $0.objects("data", Array(jobs.prefix(Self.maxListedBatches))) { $1.job.writeForOperators(to: &$0) }
-            })
+        let listed = jobs.prefix(Self.maxListedBatches).map(\.job)
+        await call.respond(NodeBatches(listed.map { NodeBatches.Batch($0.object, of: $0.manifest.owner.username) }))
     }
 
     /// `/v1/batches`: lists the caller's batches, or creates one.
@@ -76,10 +67,10 @@ extension BatchesCapability {
         let body = try await call.body(limit: CreateBatchRequest.maxBytes)
         let request = try CreateBatchRequest(body)
         if let table = request.table, let earlier = StoredObjectID(request.file), earlier.kind == .batch {
-            return await call.json(JSONWriter.text(try await createBatch(ofTable: table, in: earlier, request, call).write))
+            return await call.respond(try await createBatch(ofTable: table, in: earlier, request, call).object)
         }
         if let table = request.table {
-            return await call.json(JSONWriter.text(try await createBatch(ofTable: table, request, call).write))
+            return await call.respond(try await createBatch(ofTable: table, request, call).object)
         }
         let input = try fileID(request.file)
         var terms = try api.terms(of: call)
@@ -87,7 +78,7 @@ extension BatchesCapability {
         let job = try await createBatch(try manifest(of: request, terms, call), manager) { (manifest) throws(APIError) in
             try await self.storeBatch(manifest, of: input, metadata, call, manager)
         }
-        await call.json(JSONWriter.text(job.write))
+        await call.respond(job.object)
     }
 
     /// Narrows the terms by an input file's label, which must allow this site. Returns the file's object.
@@ -220,7 +211,7 @@ extension BatchesCapability {
                 200, "application/json", Array(#"{"id":"\#(query.id)","object":"batch","deleted":true}"#.utf8))
         default: return .refusal(400, "bad_question", "a batch can be read, cancelled and deleted")
         }
-        return MeshResponse(200, "application/json", Array(JSONWriter.text(job.write).utf8))
+        return MeshResponse(200, "application/json", Array(JSONWriter.text(of: job.object).utf8))
     }
 
     // MARK: Input
@@ -349,31 +340,5 @@ extension Schema {
         "table": .optional(.table),
     ]
 
-    static let batch: Schema = [
-        "id": .text, "object": .text, "endpoint": .text, "model": .maybe(.text), "input_file_id": .text,
-        "completion_window": .text, "status": .enumeration(BatchStatus.self), "output_file_id": .maybe(.text),
-        "error_file_id": .maybe(.text), "created_at": .integer, "expires_at": .integer,
-        "request_counts": ["total": .integer, "completed": .integer, "failed": .integer],
-        "usage": ["input_tokens": .integer, "output_tokens": .integer, "total_tokens": .integer],
-        "errors": .maybe(["object": .text, "data": [.anything]]),
-        "mesh": .object(
-            batchProgress + [
-                ("failure", .optional(.text)),
-                (
-                    "table",
-                    .optional([
-                        "rows": .integer, "format": .enumeration(TableFormat.self), "from_workbook": .optional(.boolean),
-                        "prompt_start": .optional(.maybe(.text)), "partial": .optional(.boolean),
-                        "question": .optional(.integer), "file": .optional(.text),
-                    ])
-                ),
-            ]),
-    ]
-
-    fileprivate static let batchProgress: [(String, Schema)] = [
-        ("lines", .integer), ("done", .integer), ("failed", .integer), ("unanswered", .maybe(.integer)),
-        ("tokens", ["input": .integer, "output": .integer]), ("linesPerSecond", .number), ("etaSeconds", .maybe(.number)),
-        ("sites", [["site": .text, "lines": .integer, "tokensPerSecond": .number]]),
-        ("waiting", .maybe(["code": .text, "message": .text])),
-    ]
+    static let batch = of(BatchObject.self)
 }

@@ -80,7 +80,7 @@ extension BatchesCapability {
         let job = try await createBatch(manifest, manager) { (manifest) throws(APIError) in
             try await self.storeBatch(manifest, of: lines, in: file, call, manager)
         }
-        await call.json(MessageBatch(job).json)
+        await call.json(MessageBatch(batch: job.object).json)
     }
 
     /// `/v1/messages/batches/{id}`, and its `/cancel` and `/results`.
@@ -108,10 +108,11 @@ extension BatchesCapability {
     private func messageBatch(_ verb: StoredObjectQuery.Verb, _ id: StoredObjectID, _ call: HTTPCall) async throws(APIError)
         -> MessageBatch
     {
-        guard let batch = MessageBatch(try parseMetadata(from: try await api.ask(verb, id, call))) else {
+        let metadata = try parseMetadata(from: try await api.ask(verb, id, call))
+        guard let batch = JSONCoding.decode(BatchObject.self, metadata.json), batch.endpoint == MessageBatch.endpoint else {
             throw APIError(404, code: "batch_not_found", "\(id) is not a message batch: see /v1/batches/\(id)")
         }
-        return batch
+        return MessageBatch(batch: batch)
     }
 
     /// Streams one result line per request from the node that stores the results.

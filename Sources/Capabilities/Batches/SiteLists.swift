@@ -76,12 +76,12 @@ extension BatchesCapability {
             }
         case .batches:
             let jobs = manager.batches.filter { requester.owns($0.manifest.owner) && manager.isShown($0) }
-            return jobs.map { job in item(job) { JSONWriter.text(job.write) } }
+            return jobs.map { job in item(job) { JSONWriter.text(of: job.object) } }
         case .messageBatches:
             let jobs = manager.all.filter {
                 requester.owns($0.manifest.owner) && $0.manifest.endpoint == MessageBatch.endpoint && manager.isShown($0)
             }
-            return jobs.map { job in item(job) { MessageBatch(job).json } }
+            return jobs.map { job in item(job) { MessageBatch(batch: job.object).json } }
         }
     }
 }

@@ -21,7 +21,7 @@ final class ReloadRequests: Sendable {
                 .operators, "Read the configuration file again",
                 text:
                     "`waiting`: the changes that need a restart. `restarts`: the node does that itself, after a change of its federation. An invalid file gets 422 and changes nothing.",
-                response: ["applied": [.text], "waiting": [.text], "warnings": [.text], "restarts": .boolean]))
+                response: .of(ReloadOutcome.self)))
     }
 
     /// Runs a reload, and answers the requests that came before it began.
@@ -48,13 +48,6 @@ final class ReloadRequests: Sendable {
             guard isQueued else { return waiter.resume(returning: .failure(Self.stopping)) }
             kill(getpid(), SIGHUP)
         }
-        let outcome = try result.get()
-        await call.json(
-            JSONWriter.object {
-                $0.field("applied", outcome.applied)
-                $0.field("waiting", outcome.waiting)
-                $0.field("warnings", outcome.warnings)
-                $0.field("restarts", outcome.restarts)
-            })
+        await call.respond(try result.get())
     }
 }

@@ -17,6 +17,9 @@ from testkit.rigs.harness import PROGRAM, run
 
 TOKEN = "token-of-a-user-0123456789"
 ANSWERS = b"".join(b'{"custom_id": "%d"}\n' % index for index in range(50_000))
+USAGE = {"input_tokens": 0, "input_tokens_details": {"cached_tokens": 0}, "output_tokens": 0,
+         "output_tokens_details": {"reasoning_tokens": 0}, "total_tokens": 0}
+MESH = {"lines": 100, "done": 40, "failed": 0, "tokens": {"input": 0, "output": 0}, "linesPerSecond": 0, "sites": []}
 
 
 class OpenAIServer(ThreadingHTTPServer):
@@ -35,7 +38,8 @@ class OpenAIServer(ThreadingHTTPServer):
         self.cut_after: int | None = None
         self.batch: dict = {
             "id": "batch_1", "object": "batch", "endpoint": "/v1/chat/completions", "status": "in_progress", "created_at": 1766083678,
-            "output_file_id": None, "error_file_id": None, "request_counts": {"total": 100, "completed": 40, "failed": 0}}
+            "output_file_id": None, "error_file_id": None, "request_counts": {"total": 100, "completed": 40, "failed": 0},
+            "input_file_id": "file-in", "completion_window": "24h", "expires_at": 1766170078, "usage": USAGE, "mesh": MESH}
 
     def now(self, status: str, **more: object) -> None:
         self.batch = {**self.batch, "status": status, **more}
@@ -181,7 +185,7 @@ def test_what_the_node_finds_wrong_is_said_plainly(node: OpenAIServer, tmp_path:
 
 
 def test_status_list_and_cancel(node: OpenAIServer):
-    node.now("in_progress", mesh={
+    node.now("in_progress", usage={**USAGE, "input_tokens": 1, "output_tokens": 2, "total_tokens": 3}, mesh={
         "lines": 100, "done": 40, "failed": 0, "tokens": {"input": 1, "output": 2}, "linesPerSecond": 3.5, "etaSeconds": 200,
         "sites": [{"site": "alpha", "lines": 30, "tokensPerSecond": 800.4}, {"site": "beta", "lines": 10, "tokensPerSecond": 410}]})
     assert batch(node, "status", "batch_1").stdout == (

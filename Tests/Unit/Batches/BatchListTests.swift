@@ -1,4 +1,5 @@
 import APITypes
+import Base
 import OperatingSystem
 import Selection
 import Storage

@@ -1,4 +1,5 @@
 import API
+import APITypes
 import Base
 import FoundationEssentials
 import Gossip
@@ -189,125 +190,60 @@ struct BatchSpeed: Sendable {
 }
 
 extension BatchJob {
-    /// Writes OpenAI's batch object (platform.openai.com/docs/api-reference/batch/object), with extra details under `mesh`.
-    func write(to writer: inout JSONWriter) {
-        let (state, tally, speed) = (state, tally, speed)
-        let hasResults = state.status.isFinal
-        writer.object { root in
-            root.field("id", id)
-            root.field("object", "batch")
-            root.field("endpoint", manifest.endpoint)
-            root.field("model", state.model)
-            root.key("errors")
-            if state.faults.isEmpty { root.value(json: "null") } else { Self.write(state.faults, to: &root) }
-            root.field("input_file_id", manifest.inputFile)
-            root.field("completion_window", manifest.window)
-            root.field("status", state.status.rawValue)
-            root.field("output_file_id", hasResults && tally.completed > 0 ? manifest.output.id : nil)
-            root.field("error_file_id", hasResults && tally.failed > 0 ? manifest.errors.id : nil)
-            root.field("created_at", manifest.createdAt)
-            root.field("expires_at", manifest.expiresAt)
-            for status in BatchStatus.allCases where status != .validating {
-                root.field("\(status.rawValue)_at", state.time(of: status))
-            }
-            root.object("request_counts") {
-                $0.field("total", state.lines ?? manifest.requests ?? 0)
-                $0.field("completed", tally.completed)
-                $0.field("failed", tally.failed)
-            }
-            root.object("usage") {
-                $0.field("input_tokens", tally.inputTokens)
-                // Batches do not count cached or reasoning tokens.
-                $0.object("input_tokens_details") { $0.field("cached_tokens", 0) }
-                $0.field("output_tokens", tally.outputTokens)
-                $0.object("output_tokens_details") { $0.field("reasoning_tokens", 0) }
-                $0.field("total_tokens", tally.inputTokens + tally.outputTokens)
-            }
-            root.key("metadata")
-            if let metadata = manifest.metadata {
-                root.object { for (name, value) in metadata.sorted(by: { $0.key < $1.key }) { $0.field(name, value) } }
-            } else {
-                root.value(json: "null")
-            }
-            root.object("mesh") {
-                Self.write(progress: state, tally, speed, to: &$0)
-                writeWait(to: &$0)
-                if let failure = state.firstFailure { $0.field("failure", failure) }
-                guard let table = manifest.table else { return }
-                $0.object("table") {
-                    $0.field("prompt_start", table.task.promptStart)
-                    $0.field("partial", table.isPartial ?? false)
-                    $0.field("rows", table.rowCount)
-                    $0.field("question", table.questionNumber)
-                    if let file = table.files?.first { $0.field("file", file.name) }
-                    $0.field("format", table.format.rawValue)
-                    if table.isFromWorkbook { $0.field("from_workbook", true) }
-                }
-            }
-        }
-    }
-
-    /// Writes the members that tell nothing of the batch's content.
-    func writeForOperators(to writer: inout JSONWriter) {
+    var object: BatchObject {
         let state = state
-        writer.field("id", id)
-        writer.field("user", manifest.owner.username)
-        writer.field("model", state.model)
-        writer.field("status", state.status.rawValue)
-        writer.field("created_at", manifest.createdAt)
-        writer.object("mesh") {
-            Self.write(progress: state, tally, speed, to: &$0)
-            writeWait(to: &$0)
+        let tally = tally
+        var batch = BatchObject(
+            id: id, status: state.status, progress: progress(state, tally), failure: state.firstFailure,
+            table: manifest.table.map(BatchObject.Table.init))
+        batch.endpoint = manifest.endpoint
+        batch.model = state.model
+        let faults = state.faults.map {
+            BatchObject.Fault(code: $0.code, line: $0.line, message: $0.message, param: $0.parameter)
         }
+        if !faults.isEmpty { batch.errors = BatchObject.Faults(faults) }
+        batch.input_file_id = manifest.inputFile
+        batch.completion_window = manifest.window
+        if state.status.isFinal, tally.completed > 0 { batch.output_file_id = manifest.output.id }
+        if state.status.isFinal, tally.failed > 0 { batch.error_file_id = manifest.errors.id }
+        batch.created_at = manifest.createdAt
+        batch.expires_at = manifest.expiresAt
+        batch.in_progress_at = state.time(of: .inProgress)
+        batch.finalizing_at = state.time(of: .finalizing)
+        batch.completed_at = state.time(of: .completed)
+        batch.failed_at = state.time(of: .failed)
+        batch.expired_at = state.time(of: .expired)
+        batch.cancelling_at = state.time(of: .cancelling)
+        batch.cancelled_at = state.time(of: .cancelled)
+        batch.request_counts.total = state.lines ?? manifest.requests ?? 0
+        batch.request_counts.completed = tally.completed
+        batch.request_counts.failed = tally.failed
+        batch.usage.input_tokens = tally.inputTokens
+        batch.usage.output_tokens = tally.outputTokens
+        batch.usage.total_tokens = tally.inputTokens + tally.outputTokens
+        batch.metadata = manifest.metadata
+        return batch
     }
 
-    private func writeWait(to writer: inout JSONWriter) {
-        writer.key("waiting")
-        guard let wait else { return writer.value(json: "null") }
-        writer.object {
-            $0.field("code", wait.cause.rawValue)
-            $0.field("message", wait.message)
+    private func progress(_ state: BatchState, _ tally: BatchTally) -> BatchProgress {
+        let speed = state.status == .inProgress ? speed : nil
+        var progress = BatchProgress()
+        progress.lines = state.lines ?? 0
+        progress.done = tally.done
+        progress.failed = tally.failed
+        progress.unanswered = state.unanswered
+        progress.tokens.input = tally.inputTokens
+        progress.tokens.output = tally.outputTokens
+        progress.linesPerSecond = speed?.perSecond(\.done) ?? 0
+        if progress.linesPerSecond > 0 {
+            progress.etaSeconds = Double(progress.lines - tally.done) / progress.linesPerSecond
         }
-    }
-
-    private static func write(_ faults: [BatchFault], to writer: inout JSONWriter) {
-        writer.object { errors in
-            errors.field("object", "list")
-            errors.objects("data", faults) { item, fault in
-                item.field("code", fault.code)
-                item.field("line", fault.line)
-                item.field("message", fault.message)
-                item.field("param", fault.parameter)
-            }
+        progress.sites = tally.sites.sorted { $0.key < $1.key }.map { name, site in
+            let tokensPerSecond = speed?.perSecond { $0.sites[name]?.output ?? 0 }
+            return BatchProgress.Site(site: name, lines: site.lines, tokensPerSecond: tokensPerSecond ?? 0)
         }
-    }
-
-    private static func write(
-        progress state: BatchState, _ tally: BatchTally, _ speed: BatchSpeed, to writer: inout JSONWriter
-    ) {
-        let lines = state.lines ?? 0
-        let linesPerSecond = state.status == .inProgress ? speed.perSecond(\.done) : nil
-        writer.field("lines", lines)
-        writer.field("done", tally.done)
-        writer.field("failed", tally.failed)
-        writer.field("unanswered", state.unanswered)
-        writer.object("tokens") {
-            $0.field("input", tally.inputTokens)
-            $0.field("output", tally.outputTokens)
-        }
-        writer.field("linesPerSecond", linesPerSecond ?? 0)
-        writer.field("etaSeconds", linesPerSecond.flatMap { $0 > 0 ? Double(lines - tally.done) / $0 : nil })
-        writer.array("sites") { list in
-            for (name, site) in tally.sites.sorted(by: { $0.key < $1.key }) {
-                list.object {
-                    $0.field("site", name)
-                    $0.field("lines", site.lines)
-                    $0.field(
-                        "tokensPerSecond",
-                        state.status == .inProgress ? speed.perSecond { $0.sites[name]?.output ?? 0 } ?? 0 : 0)
-                }
-            }
-        }
+        progress.waiting = wait.map { BatchProgress.Wait(code: $0.cause.rawValue, message: $0.message) }
+        return progress
     }
 
     /// The batch's progress event. It omits the owner and the content, which are private.
@@ -325,4 +261,18 @@ extension BatchJob {
             $0.field("waiting", wait?.cause.rawValue)
         }
     }
+}
+
+extension BatchObject.Table: SchemaRefining {
+    fileprivate init(_ table: BatchTable) {
+        self.init(format: table.format.rawValue)
+        prompt_start = table.task.promptStart
+        partial = table.isPartial ?? false
+        rows = table.rowCount
+        question = table.questionNumber
+        file = table.files?.first?.name
+        if table.isFromWorkbook { from_workbook = true }
+    }
+
+    package static func refine(_ derived: Schema) -> Schema { derived.replacing(["format": .enumeration(TableFormat.self)]) }
 }

@@ -11,50 +11,35 @@ import Transport
 struct MessageBatch {
     static let endpoint = "\(InferenceRoute.messages.path)"
 
-    private let batch: WireValue
+    let batch: BatchObject
 
-    /// - Returns: nil for a batch of another route.
-    init?(_ batch: WireValue) {
-        guard batch["endpoint"]?.text == Self.endpoint else { return nil }
-        self.batch = batch
-    }
-
-    init(_ job: BatchJob) {
-        batch = (try? WireJSON.parse(Array(JSONWriter.text(job.write).utf8))) ?? .null
-    }
-
-    var id: String { batch["id"]?.text ?? "" }
-    private var status: BatchStatus { batch["status"]?.text.flatMap { BatchStatus(rawValue: $0) } ?? .validating }
-    var hasEnded: Bool { status.isFinal }
+    var id: String { batch.id }
+    var hasEnded: Bool { batch.status.isFinal }
     /// The IDs of its result files.
-    var files: [String] { ["output_file_id", "error_file_id"].compactMap { batch[$0]?.text } }
-
-    private func count(_ part: String, _ name: String) -> Int { batch[part]?[name]?.integer ?? 0 }
-
-    private func time(_ status: BatchStatus) -> String? { time("\(status.rawValue)_at") }
-    private func time(_ name: String) -> String? {
-        batch[name]?.integer.map { Timestamp.text(seconds: UInt64(clamping: $0)) }
-    }
+    var files: [String] { [batch.output_file_id, batch.error_file_id].compactMap(\.self) }
 
     var json: String {
-        let total = count("request_counts", "total")
-        let unanswered = count("mesh", "unanswered")
+        func time(_ seconds: UInt64?) -> String? { seconds.map { Timestamp.text(seconds: $0) } }
+        let status = batch.status
+        let counts = batch.request_counts
+        let unanswered = batch.mesh.unanswered ?? 0
+        let endedAt = batch.completed_at ?? batch.failed_at ?? batch.expired_at ?? batch.cancelled_at
         return JSONWriter.object { root in
             root.field("id", id)
             root.field("type", "message_batch")
             root.field("processing_status", hasEnded ? "ended" : status == .cancelling ? "canceling" : "in_progress")
             root.object("request_counts") {
                 // Outcomes are reported only after the batch has ended.
-                $0.field("processing", hasEnded ? 0 : total)
-                $0.field("succeeded", hasEnded ? count("request_counts", "completed") : 0)
-                $0.field("errored", hasEnded ? max(0, count("request_counts", "failed") - unanswered) : 0)
+                $0.field("processing", hasEnded ? 0 : counts.total)
+                $0.field("succeeded", hasEnded ? counts.completed : 0)
+                $0.field("errored", hasEnded ? max(0, counts.failed - unanswered) : 0)
                 $0.field("canceled", status == .cancelled ? unanswered : 0)
                 $0.field("expired", status == .expired ? unanswered : 0)
             }
-            root.field("created_at", time("created_at"))
-            root.field("expires_at", time("expires_at"))
-            root.field("ended_at", hasEnded ? time(status) : nil)
-            root.field("cancel_initiated_at", time(.cancelling))
+            root.field("created_at", time(batch.created_at))
+            root.field("expires_at", time(batch.expires_at))
+            root.field("ended_at", time(endedAt))
+            root.field("cancel_initiated_at", time(batch.cancelling_at))
             root.field("archived_at", nil as String?)
             // Relative, because clients prepend their own base URL, whatever proxies are in between.
             root.field("results_url", hasEnded ? "\(Self.endpoint)/batches/\(id)/results" : nil)

@@ -1,4 +1,5 @@
 import API
+import Base
 import Gossip
 import OperatingSystem
 import Selection

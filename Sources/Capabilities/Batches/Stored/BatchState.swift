@@ -1,3 +1,4 @@
+import APITypes
 import Storage
 
 /// The progress of a batch, which its owner writes to the epoch's `state.json` on every change.
@@ -76,29 +77,6 @@ struct BatchSegment: Codable, Sendable, Equatable {
     /// Committed lengths of `output.jsonl` and `errors.jsonl`, in bytes.
     var output = 0
     var errors = 0
-}
-
-/// The status of a batch, as OpenAI defines it (platform.openai.com/docs/api-reference/batch/object).
-enum BatchStatus: String, Codable, Sendable, CaseIterable {
-    /// The input is being validated.
-    case validating
-    case inProgress = "in_progress"
-    /// Every line has a result or the batch expired, and the result files are being assembled.
-    case finalizing
-    case completed
-    /// The input failed validation.
-    case failed
-    /// The completion window ended before every line had a result.
-    case expired
-    case cancelling, cancelled
-
-    /// Whether this status is terminal.
-    var isFinal: Bool {
-        switch self {
-        case .completed, .failed, .expired, .cancelled: true
-        case .validating, .inProgress, .finalizing, .cancelling: false
-        }
-    }
 }
 
 /// An event that changes the status of a batch.

@@ -1,3 +1,5 @@
+import APITypes
+import Base
 import Glibc
 import OperatingSystem
 import Storage

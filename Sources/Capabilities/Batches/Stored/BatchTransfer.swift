@@ -1,3 +1,4 @@
+import APITypes
 import BatchesSettings
 import Glibc
 import OperatingSystem

@@ -74,7 +74,7 @@ extension BatchesCapability {
             try await self.tablePage(at: position, call)
         }
         let job = try await createBatch(of: table, RowSelection(), manifest, terms, call, source: rows)
-        await call.json(JSONWriter.text(job.write))
+        await call.respond(job.object)
     }
 
     private func createBatch(

@@ -1,3 +1,4 @@
+import APITypes
 import Base
 import CLinux
 import CommandLine
@@ -16,7 +17,7 @@ package enum BatchCommand {
         var endpoint: String?
     }
 
-    private struct Batches: Decodable { var data: [BatchResponse] }
+    private struct Batches: Decodable { var data: [BatchObject] }
 
     package static func submit(_ invocation: Invocation) throws(CommandFailure) {
         let metadata = try metadata(invocation.list(.batchMetadata))
@@ -65,8 +66,8 @@ package enum BatchCommand {
             throw CommandFailure(exitCode: 2, message: "batch ask needs --model; meshnode models lists them")
         }
         let client = try NodeClient(invocation)
-        let earlier = try decode(BatchResponse.self, try client.get(path(of: invocation)))
-        if earlier.mesh?.table?.partial == true {
+        let earlier = try decode(BatchObject.self, try client.get(path(of: invocation)))
+        if earlier.mesh.table?.partial == true {
             Output.note("that batch has only some rows of its file; to ask all of them, submit the file")
         }
         try TableReview(client: client, fileID: earlier.id, timeoutSeconds: tableTimeoutSeconds).describeQuestion(table)
@@ -98,7 +99,7 @@ package enum BatchCommand {
     }
 
     private static func report(_ body: [UInt8], _ client: NodeClient, _ invocation: Invocation) throws(CommandFailure) {
-        let batch = try decode(BatchResponse.self, body)
+        let batch = try decode(BatchObject.self, body)
         guard invocation.flag(.watch) else {
             if invocation.flag(.json) { return Output.writeLine(body) }
             return Output.write("\(Quoting.cut(batch.id, scalars: 200))\n")
@@ -131,7 +132,7 @@ package enum BatchCommand {
         Output.write("\n" + Quoting.paragraphs(summary["methods"]?.text ?? ""))
     }
 
-    /// Returns nil, with a note, if the results have expired or the node is of an earlier release.
+    /// Returns nil, with a note, if the results have expired.
     private static func summary(_ client: NodeClient, _ invocation: Invocation) throws(CommandFailure) -> WireValue? {
         var request = client.request("GET", path(of: invocation) + "/summary")
         request.timeoutSeconds = tableTimeoutSeconds
@@ -164,8 +165,8 @@ package enum BatchCommand {
         var table = Table(["ID", "STATUS", "LINES", "DONE", "FAILED", "ENDPOINT", "CREATED"])
         for batch in try decode(Batches.self, body).data {
             table.add([
-                batch.id, batch.status, short(batch.counts?.total), "\(batch.done)", short(batch.counts?.failed),
-                batch.endpoint ?? "-", batch.createdAt.map { Timestamp.text(seconds: $0) } ?? "-",
+                batch.id, batch.status.rawValue, "\(batch.total)", "\(batch.done)", "\(batch.failed)",
+                batch.endpoint, Timestamp.text(seconds: batch.created_at),
             ])
         }
         Output.write(
@@ -181,7 +182,7 @@ package enum BatchCommand {
 
     private static func show(_ body: [UInt8], _ invocation: Invocation) throws(CommandFailure) {
         if invocation.flag(.json) { return Output.writeLine(body) }
-        let batch = try decode(BatchResponse.self, body)
+        let batch = try decode(BatchObject.self, body)
         Output.write(([batch.line] + batch.errorLines.map { "  \($0)" }).joined(separator: "\n") + "\n")
     }
 }
@@ -206,20 +207,20 @@ struct BatchWatch {
         var lastPrintedAt: UInt64 = 0
         while true {
             let body = try pollBatch()
-            let batch = try decode(BatchResponse.self, body)
+            let batch = try decode(BatchObject.self, body)
             let now = mesh_monotonic_ns() / 1_000_000_000
             let text = asJSON ? String(decoding: body, as: UTF8.self) : batch.line
             if progress.isVisible, !asJSON {
                 progress.show(batch.bar)
             } else if text != lastPrinted,
-                batch.phase != lastPhase || batch.isFinished || now >= lastPrintedAt + Self.printIntervalSeconds
+                batch.phase != lastPhase || batch.status.isFinal || now >= lastPrintedAt + Self.printIntervalSeconds
             {
                 Output.write(text + "\n")
                 lastPrinted = text
                 lastPhase = batch.phase
                 lastPrintedAt = now
             }
-            guard batch.isFinished else {
+            guard batch.status.isFinal else {
                 sleep(Self.pollIntervalSeconds)
                 continue
             }

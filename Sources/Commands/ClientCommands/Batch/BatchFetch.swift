@@ -1,3 +1,4 @@
+import APITypes
 import Base
 import CommandLine
 import Configuration
@@ -32,13 +33,13 @@ package enum BatchFetch {
         let id = invocation.positional(CommandSpecification.batch) ?? ""
         let client = try NodeClient(invocation)
         let wantsErrors = invocation.flag(.batchErrors)
-        let batch = try decode(BatchResponse.self, try client.get(BatchCommand.path(of: id)))
+        let batch = try decode(BatchObject.self, try client.get(BatchCommand.path(of: id)))
         // The id is used in file names.
         guard isValidID(batch.id) else {
             throw CommandFailure(exitCode: 1, message: "the node returned an invalid batch or file id")
         }
         let output = invocation.text(.batchOutput)
-        let wantsTable = batch.mesh?.table != nil && !wantsErrors && output?.hasSuffix(".jsonl") != true
+        let wantsTable = batch.mesh.table != nil && !wantsErrors && output?.hasSuffix(".jsonl") != true
         let source =
             wantsTable ? try table(of: batch, output: output) : try resultFile(of: batch, wantsErrors: wantsErrors, client)
         let path = output ?? batch.id + source.suffix
@@ -55,13 +56,14 @@ package enum BatchFetch {
         Output.write(invocation.flag(.json) ? try encode(summary) : "\(Quoting.cut(path, scalars: 1000))\n")
     }
 
-    private static func resultFile(of batch: BatchResponse, wantsErrors: Bool, _ client: NodeClient) throws(CommandFailure)
+    private static func resultFile(of batch: BatchObject, wantsErrors: Bool, _ client: NodeClient) throws(CommandFailure)
         -> Source
     {
-        guard let file = wantsErrors ? batch.errorFile : batch.outputFile, !file.isEmpty else {
+        guard let file = wantsErrors ? batch.error_file_id : batch.output_file_id, !file.isEmpty else {
             let kind = wantsErrors ? "errors" : "answers"
             throw CommandFailure(
-                exitCode: 1, message: "there are no \(kind)\(batch.isFinished ? "" : " yet"): the batch is \(batch.line)")
+                exitCode: 1, message: "there are no \(kind)\(batch.status.isFinal ? "" : " yet"): the batch is \(batch.line)"
+            )
         }
         guard isValidID(file) else {
             throw CommandFailure(exitCode: 1, message: "the node returned an invalid batch or file id")
@@ -71,15 +73,15 @@ package enum BatchFetch {
             bytes: try decode(File.self, try client.get("/v1/files/\(file)")).bytes)
     }
 
-    private static func table(of batch: BatchResponse, output: String?) throws(CommandFailure) -> Source {
+    private static func table(of batch: BatchObject, output: String?) throws(CommandFailure) -> Source {
         if [".xlsx", ".xls", ".ods"].contains(where: { output?.lowercased().hasSuffix($0) == true }) {
             throw CommandFailure(
                 exitCode: 2, message: "the table comes as CSV, which spreadsheets open: give a name that ends in .csv")
         }
-        if let problem = batch.isFinished ? batch.failureSummary : "the batch is \(batch.line)" { Output.note(problem) }
+        if let problem = batch.status.isFinal ? batch.failureSummary : "the batch is \(batch.line)" { Output.note(problem) }
         return Source(
             id: batch.id, path: BatchCommand.path(of: batch.id) + "/table",
-            suffix: batch.mesh?.table?.format == "tab" ? ".tsv" : ".csv")
+            suffix: batch.mesh.table?.format == "tab" ? ".tsv" : ".csv")
     }
 
     /// Downloads to standard output through a temporary file, so that an interrupted transfer resumes without duplicate output.

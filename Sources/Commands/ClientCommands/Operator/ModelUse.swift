@@ -4,23 +4,14 @@ import OperatingSystem
 
 /// The work that depends on a node's models at this moment.
 package struct ModelUse {
-    private struct Batches: Decodable {
-        struct Batch: Decodable {
-            var id: String
-            var model: String?
-            var status: String
-        }
-        var data: [Batch]
-    }
-
     private let loads: [LoadResponse.Model]
-    private let batches: [Batches.Batch]
+    private let batches: [NodeBatches.Batch]
 
     package init(at configuration: NodeConfiguration, _ client: NodeClient) throws(CommandFailure) {
         let nodes = try decode(LoadResponse.self, client.get("/mesh/load")).sites
         loads = nodes.filter { $0.site == configuration.site && $0.node == configuration.node }.flatMap(\.models)
-        batches = try decode(Batches.self, client.get("/mesh/batches")).data.filter {
-            ["validating", "in_progress"].contains($0.status)
+        batches = try decode(NodeBatches.self, client.get("/mesh/batches")).data.filter {
+            [.validating, .inProgress].contains($0.status)
         }
     }
 

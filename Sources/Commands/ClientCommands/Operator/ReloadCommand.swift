@@ -9,8 +9,8 @@ package struct ReloadOutcome: Codable, Sendable {
     /// The changed settings that need a restart.
     package var waiting: [String]
     package var warnings: [String]
-    /// Whether the node restarts by itself; nil from older versions.
-    package var restarts: Bool?
+    /// Whether the node restarts by itself.
+    package var restarts: Bool
 
     package init(applied: [String], waiting: [String], warnings: [String], restarts: Bool = false) {
         self.applied = applied
@@ -31,7 +31,7 @@ package enum ReloadCommand {
         let body = try reload(invocation)
         if invocation.flag(.json) { return Output.writeLine(body) }
         let outcome = try decode(ReloadOutcome.self, body)
-        if outcome.restarts == true {
+        if outcome.restarts {
             return Output.write("the node restarts in its new federation once its requests have ended\n")
         }
         for warning in outcome.warnings { Output.note("warning: \(Quoting.cut(warning, scalars: maxLineScalars))") }
