@@ -144,9 +144,9 @@ class Handler(JSONHandler):
             stub.log.append(("key", wanted))
             key = {"id": f"k{len(stub.asked('key'))}", "createdAt": "2026-11-24T19:00:00Z",
                    "expiresAt": "2026-12-01T19:00:00Z", "lastUsedAt": None, "tokensToday": 0, "owner": "ada@alpha.example",
-                   **wanted}
+                   "object": "key", "state": "active", **wanted}
             stub.keys.append(key)
-            return self.answer(201, {**key, "key": f"mk-{secrets.token_urlsafe(16)}"})
+            return self.answer(201, {**key, "key": f"mk-{secrets.token_urlsafe(16)}", "warnings": []})
         form = {name: values[0] for name, values in parse_qs(body.decode(), strict_parsing=True).items()}
         assert "Authorization" not in self.headers
         if stub.away:
