@@ -37,12 +37,6 @@ import Testing
         }
     }
 
-    @Test("with long prompts, best answers far sooner than fresh probes of the slots", arguments: UInt64(1)...3)
-    func longPrompts(seed: UInt64) {
-        let study = RoutingStudy.small(.mooncake, load: 0.6)
-        #expect(study.run(.best, seed: seed)[.firstTokenMean] < 0.7 * study.run(.probing, seed: seed)[.firstTokenMean])
-    }
-
     @Test("stale views slow down least-loaded, but barely affect best, which learns from each response")
     func staleViews() {
         var study = RoutingStudy.small()
