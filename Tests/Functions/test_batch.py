@@ -7,7 +7,6 @@ import pathlib
 import shlex
 import subprocess
 import sys
-import tempfile
 import threading
 from http.server import BaseHTTPRequestHandler, ThreadingHTTPServer
 
@@ -72,7 +71,7 @@ def lines(path: str) -> list[dict]:
 def run(work, beside, tmp_path: pathlib.Path):
     """Runs the function on a file of these lines."""
 
-    def start(*text: str, directories: list[str] = [], roots: list[str] = [], username: str = "u@x.org",
+    def start(*text: str, directories: list[str] = [str(tmp_path)], roots: list[str] = [], username: str = "u@x.org",
               environment: dict | None = None, worker: dict = {}, **named: str) -> dict:
         source = tmp_path / "in.jsonl"
         source.write_text("\n".join(text))
@@ -125,7 +124,8 @@ def test_the_node_can_stop_it(run, beside):
 
 @pytest.mark.parametrize("named, message", [
     ({"directories": ["/nowhere"]}, "does not allow"),
-    ({"input_file": "/nowhere/in.jsonl"}, "No such file"),
+    ({"directories": []}, "does not allow"),
+    ({"directories": ["/nowhere"], "input_file": "/nowhere/in.jsonl"}, "No such file"),
 ])
 def test_what_cannot_begin_says_why(run, beside, named: dict, message: str):
     assert message in run(line("a"), **named)["error"]
@@ -200,37 +200,7 @@ def test_a_user_cannot_replace_their_directory_by_a_link_to_another_s(run, besid
     assert run(line("a"), **allowed, input_file=f"{tmp_path}/home/batches/in.jsonl")["num_responses"] == 1
 
 
-ALICE, BOB, PROJECT = 61001, 61002, 61003
-
-
-@pytest.mark.skipif(os.geteuid() != 0, reason="files of several owners take root")
-@pytest.mark.parametrize("folder, owner, group, mode, is_allowed", [
-    ("alice", ALICE, ALICE, 0o600, False),  # Bob's private requests: alice would read the answers.
-    ("bob", BOB, BOB, 0o600, True),
-    ("bob/jobs/out", BOB, BOB, 0o600, True),
-    ("alice", ALICE, PROJECT, 0o640, True),  # Members of the project may read the requests themselves.
-    ("alice", ALICE, PROJECT, 0o600, False),
-    ("alice", ALICE, ALICE, 0o644, True),  # So may everyone.
-])
-def test_without_directories_answers_go_where_the_requests_can_be_read(
-        run, folder: str, owner: int, group: int, mode: int, is_allowed: bool):
-    with tempfile.TemporaryDirectory() as name:
-        place = pathlib.Path(name)
-        place.chmod(0o755)
-        source = place / "jobs/in.jsonl"
-        source.parent.mkdir()
-        source.write_text(line("theirs"))
-        os.chown(source, BOB, PROJECT)
-        source.chmod(mode)
-        (place / folder.partition("/")[0]).mkdir()
-        os.chown(place / folder.partition("/")[0], owner, group)
-        result = run(line("a"), input_file=str(source), output_folder_path=str(place / folder))
-        assert ("error" not in result) == is_allowed, result
-        if not is_allowed:
-            assert "batch.directories" in result["error"] and not list((place / folder).iterdir())
-
-
-def test_without_directories_results_of_another_user_are_left_alone(run, tmp_path: pathlib.Path):
+def test_results_of_another_user_are_left_alone(run, tmp_path: pathlib.Path):
     result = run(line("a", "bad"), username="bob@x.org")
     assert len(lines(result["errors_file"])) == 1
     assert "another user" in run(line("b"), username="alice@x.org")["error"]

@@ -55,23 +55,12 @@ import Testing
         #expect(paths.roots(of: "a/b") == ["/eagle/batches"])
     }
 
-    @Test func withoutDirectoriesAnyAbsolutePathIsAllowed() {
-        let paths = SitePaths(directories: [])
-        #expect(paths.fault(of: "/anywhere", username: "u") == nil)
-        #expect(paths.fault(of: "/a/../b", username: "u") != nil && paths.fault(of: "here", username: "u") != nil)
+    @Test func withoutDirectoriesNoPathIsAllowed() {
+        #expect(SitePaths(directories: []).fault(of: "/anywhere", username: "u") != nil)
     }
 }
 
 @Suite struct SiteBatchArgumentTests {
-    /// FIRST's function opens any path, so it needs a list of directories.
-    @Test(arguments: [(FunctionStyle.first, [], false), (.first, ["/d"], true), (.meshnode, [], true)])
-    func firstsFunctionNeedsDirectories(_ style: FunctionStyle, _ directories: [String], _ isolatesUsers: Bool) {
-        let target = SiteBatchTarget(
-            endpoint: "e", style: style, function: { nil }, upstreamModel: "m", paths: SitePaths(directories: directories),
-            maxActivePerUser: 1, serverJSON: "{}", callbackURL: "")
-        #expect(target.isolatesUsers == isolatesUsers)
-    }
-
     private static let id = StoredObjectID(.siteBatch, at: NodeID(site: "site-a", node: "n1"))
 
     private func payload(_ style: FunctionStyle, folder: String?) throws -> WireValue {

@@ -55,13 +55,9 @@ package struct BackendSettings: CapabilitySettings {
             guard case .globusCompute(let globus) = model.backend, let batch = globus.batch, batch.directories.isEmpty else {
                 return nil
             }
-            let effect =
-                batch.style == .first
-                ? "no batch runs, since FIRST's function would read and write any user's files"
-                : "batches read and write wherever the endpoint's user can, as long as everyone who can read the results can also read the requests"
             return """
-                models[\(index)].backend.batch.directories is missing (model \(model.id)): \(effect). Name the directories that batches \
-                may use, such as directories: ["/data/batches/{username}"]
+                models[\(index)].backend.batch.directories is missing (model \(model.id)): no batch runs, since it could read and write \
+                any user's files. Name the directories that batches may use, such as directories: ["/data/batches/{username}"]
                 """
         }
     }

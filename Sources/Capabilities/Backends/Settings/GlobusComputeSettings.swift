@@ -225,7 +225,7 @@ extension GlobusComputeBackend {
         package var endpoint: String?
         /// JSON object: template variables of that other endpoint.
         package var endpointConfig: String?
-        /// The directories allowed for input and output. If empty, any that the endpoint's user can read and write.
+        /// The directories allowed for input and output. If empty, no batch runs.
         package var directories: [String] = []
         /// Maximum number of active batches per user.
         package var perUser = 2

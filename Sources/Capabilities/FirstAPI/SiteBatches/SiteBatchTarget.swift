@@ -36,16 +36,11 @@ package struct SiteBatchTarget: Sendable {
         self.serverJSON = serverJSON
         self.callbackURL = callbackURL
     }
-
-    /// Whether users are kept from each other's files. MeshNode's function checks the owner of each file. FIRST's function opens any path, so it
-    /// needs a list of directories.
-    var isolatesUsers: Bool { style == .meshnode || !paths.directories.isEmpty }
 }
 
 /// The paths on a site's file system that batches may use.
 package struct SitePaths: Sendable, Equatable {
-    /// Paths must be below one of these directories; `{username}` is replaced with the user's name. If empty, any path passes here and the
-    /// function checks file ownership.
+    /// Paths must be below one of these directories; `{username}` is replaced with the user's name.
     package var directories: [String]
 
     static let maxBytes = 4096
@@ -79,7 +74,6 @@ package struct SitePaths: Sendable, Equatable {
         guard path.unicodeScalars.allSatisfy({ $0.value >= 32 && $0.value != 127 }) else { return "has control characters" }
         let parts = path.split(separator: "/")
         guard !parts.contains(".."), !parts.contains(".") else { return "has . or .. in it" }
-        guard !directories.isEmpty else { return nil }
         let allowed = directories(of: username)
         let isBelow = allowed.contains { directory in
             let root = directory.split(separator: "/")

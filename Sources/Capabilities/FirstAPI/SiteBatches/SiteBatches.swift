@@ -77,7 +77,8 @@ package final class SiteBatches: Sendable {
         let owner = ResourceOwner(terms.user, proof: terms.proof)
         // 1. Validate.
         guard let target = targets[request.model] else { throw APIError(noBatchesAt: cluster) }
-        guard target.isolatesUsers else {
+        // The function reads and writes as the endpoint's user, whoever asks.
+        guard !target.paths.directories.isEmpty else {
             throw APIError(
                 503, type: "server_error", code: "batches_not_guarded",
                 "\(cluster) runs no batches of \(request.model) until its operator names their directories (batch.directories)"

@@ -4,7 +4,7 @@ standard library. Everything is inside the one function, imports too: old worker
 The order is what FIRST's batch function gets, and a member of our own beside it:
     {"model_params": {"input_file": "/path", "model": "<as the server knows it>", "output_folder_path": "/path" or absent},
      "batch_id": "<uuid>", "username": "<whose it is>",
-     "meshnode": {"version": 1, "directories": ["/path", ...] or [] where the site names none, "roots": ["/path", ...],
+     "meshnode": {"version": 1, "directories": ["/path", ...], "roots": ["/path", ...],
                   "server": {"url": "http://127.0.0.1:8000", "keyEnvironment": "NAME" | null, "caFile": "/path" | null} | null,
                   "callback": {"url": "https://node/...", "token": "<secret>", "ca": "PEM" | null, "proxy": "http://..." | null},
                   "fields": {"removed": [NAME, ...], "refused": [...], "containers": [...], "parts": [...], "signatures": [...]}}}
@@ -16,9 +16,6 @@ could lead to the directory of another user.
 
 Each path is resolved and checked once. Then its parts are opened one in the other, without following links, and all reading and
 writing goes through what was opened: a link that is put in their place later leads nowhere.
-
-Where the site names no directories, answers go only where whoever can read them can read the requests too: below the folder of the
-requests, into a folder of the same owner or group, or anywhere if everyone may read the requests.
 
 The requests go to the server of the order; or, where the endpoint's environment (`worker_init`) has MESHNODE_BATCH_SERVER, to one that is
 started for this file by that command and ended after it:
@@ -63,46 +60,30 @@ def meshnode_batch(order: "dict[str, Any]") -> "dict[str, Any]":
         """The path without links; it must be below a directory that the site allows."""
         real = os.path.realpath(path)
         allowed = [os.path.normpath(os.path.realpath(root) + name[len(root):]) for name, root in zip(directories, roots)]
-        if directories and not any(real.startswith(name + "/") for name in allowed):
+        if not any(real.startswith(name + "/") for name in allowed):
             raise Trouble("%s leads to a place that the site does not allow" % path)
         return real
 
-    def open_directory(path: str, admit: Optional[Callable[[os.stat_result], None]] = None) -> tuple[int, bool]:
-        """Opens a directory by a path that `resolve` returned, and tells whether everyone may enter it.
-
-        With `admit` it is made if it is missing. `admit` is given the status of the nearest directory that is not this process' own,
-        before anything is made, and raises an error to prevent it."""
+    def open_directory(path: str, makes_missing: bool = False) -> int:
+        """Opens a directory by a path that `resolve` returned."""
         flags = os.O_PATH | os.O_DIRECTORY | os.O_NOFOLLOW
         here = os.open("/", flags)
-        nearest = os.fstat(here)
-        is_public = True
         try:
             for name in filter(None, path.split("/")):
                 try:
                     inner = os.open(name, flags, dir_fd=here)
                 except FileNotFoundError:
-                    if not admit:
+                    if not makes_missing:
                         raise
-                    admit(nearest)
-                    try:
+                    with contextlib.suppress(FileExistsError):
                         os.mkdir(name, dir_fd=here)
-                    except FileExistsError:
-                        pass
                     inner = os.open(name, flags, dir_fd=here)
                 os.close(here)
                 here = inner
-                status = os.fstat(here)
-                is_public = is_public and bool(status.st_mode & stat.S_IXOTH)
-                if status.st_uid != os.geteuid():
-                    nearest = status
-            if admit:
-                admit(nearest)
-        except BaseException as problem:
+        except OSError as problem:
             os.close(here)
-            if isinstance(problem, OSError):
-                raise OSError(problem.errno, problem.strerror, path) from None
-            raise
-        return here, is_public
+            raise OSError(problem.errno, problem.strerror, path) from None
+        return here
 
     def opener(directory: int) -> Callable[[str, int], int]:
         """Opens regular files of a directory: a link could lead to the file of another user, and a pipe could block for ever."""
@@ -114,41 +95,23 @@ def meshnode_batch(order: "dict[str, Any]") -> "dict[str, Any]":
             return file
         return open_file
 
-    def open_requests(path: str) -> tuple[BinaryIO, bool, bool]:
-        """The file of requests, whether everyone may read it, and whether everyone may write beside it."""
-        directory, is_public = open_directory(os.path.dirname(path))
+    def open_requests(path: str) -> BinaryIO:
+        directory = open_directory(os.path.dirname(path))
         try:
-            is_shared = bool(os.fstat(directory).st_mode & stat.S_IWOTH)
-            file = open(os.path.basename(path), "rb", opener=opener(directory))
+            return open(os.path.basename(path), "rb", opener=opener(directory))
         except OSError as problem:
             raise OSError(problem.errno, problem.strerror, path) from None
         finally:
             os.close(directory)
-        return file, is_public and bool(os.fstat(file.fileno()).st_mode & stat.S_IROTH), is_shared
-
-    def open_folder(path: str) -> int:
-        """The output folder, which is made if it is missing."""
-        requests = os.fstat(source.fileno())
-
-        def admit(nearest: os.stat_result) -> None:
-            is_beside = path.startswith(os.path.dirname(source_path) + "/") and not is_shared
-            has_same_owner = nearest.st_uid == requests.st_uid != 0
-            has_same_group = nearest.st_gid == requests.st_gid and bool(requests.st_mode & stat.S_IRGRP)
-            if not (directories or is_public or is_beside or has_same_owner or has_same_group):
-                raise Trouble(
-                    "not everyone may read %s, so its answers cannot go to %s, where others may read them: "
-                    "name a folder beside the requests, or ask the site to set `batch.directories`" % (source_path, path))
-
-        return open_directory(path, admit)[0]
 
     def check_user() -> None:
-        """Where the site names no directories, one user's results are not added to by another."""
+        """In a directory that users share, one user's results are neither added to nor taken as done by another."""
         try:
             with open(progress_name, encoding="utf-8", opener=in_folder) as file:
                 known = json.load(file).get("username", username)
         except (OSError, ValueError, AttributeError):
             return
-        if not directories and known != username:
+        if known != username:
             raise Trouble("%s has results of another user: name another output_folder_path" % base)
 
     def stop(trouble: Optional[str] = None) -> None:
@@ -385,9 +348,8 @@ def meshnode_batch(order: "dict[str, Any]") -> "dict[str, Any]":
     try:
         source_path = resolve(parameters["input_file"])
         folder_path = resolve(parameters.get("output_folder_path") or parameters["input_file"] + "-results")
-        source, is_public, is_shared = open_requests(source_path)
-        files.enter_context(source)
-        folder = open_folder(folder_path)
+        source = files.enter_context(open_requests(source_path))
+        folder = open_directory(folder_path, makes_missing=True)
         files.callback(os.close, folder)
         in_folder = opener(folder)
         stem = os.path.splitext(os.path.basename(source_path))[0]
