@@ -116,13 +116,13 @@ def test_streams_through_a_node_without_the_model(facility: Facility, gpu, recor
 
 @pytest.mark.parametrize("has_subscription, state", [(True, "running"), (False, "stopped")])
 def test_without_a_login_node(facility: Facility, has_subscription: bool, state: str):
-    """The console shows the job. Without it, the first request finds the job."""
+    """The console shows the job. Without it, the first request of the site's own user finds the job."""
     configuration = copy.deepcopy(facility.configuration)
     del configuration["models"][0]["backend"]["status"], configuration["models"][0]["start"]
     facility.cloud.has_subscription = has_subscription
     with facility.node("gpu", **configuration):
         facility.await_state(state)
-        assert facility.chat().status_code == 200
+        assert facility.chat("hub" if has_subscription else "gpu").status_code == 200
 
 
 @pytest.mark.parametrize("site, has_other, stream", [

@@ -46,3 +46,8 @@ def test_a_function_that_cannot_reach_the_node_is_a_finding(tmp_path):
     with task_site(tmp_path, {"workers": 2}, callbackURL=f"http://127.0.0.1:{free_port()}") as node:
         status = " ".join(node.command("status").stdout.split())
         assert "so no answer streams and none can be cancelled" in status
+
+
+def test_only_the_sites_own_users_start_a_job_at_an_endpoint_with_a_template(tmp_path):
+    with task_site(tmp_path, {"multiUser": True}) as node:
+        assert node.offer("m")["startsFor"] == []

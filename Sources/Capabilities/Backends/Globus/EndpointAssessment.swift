@@ -70,9 +70,6 @@ struct EndpointAssessment: Sendable {
                 ? "its job runs, and has no worker yet" : "no worker at the endpoint has picked up a Globus task"
             observation.endsStart = endpoint == .offline
         }
-        if case .online(managers: nil, _) = endpoint {
-            observation.startsForAnyone = report == nil || report == .noJob || report?.state == .failed
-        }
         // Round to minutes, because every catalog change is gossiped to the whole federation.
         observation.walltimeRemainingSeconds = report?.walltimeRemainingSeconds.map { ($0 / 60).rounded(.down) * 60 }
         return observation

@@ -22,8 +22,6 @@ final class SingleServer: Sendable {
         var directives: [Planner.Directive] = []
         /// The server's state in the latest observation.
         var server = Planner.ServerState.other
-        /// Whether the latest observation found that any user's request may start the model.
-        var startsForAnyone = false
         /// The gate's count of admitted requests at the last poll.
         var entered = 0
         var counts = (starts: 0, releases: 0)
@@ -31,8 +29,6 @@ final class SingleServer: Sendable {
 
     let settings: StartSettings
     let launcher: Launcher
-    /// Whether the site has said who may start the model.
-    private let isConfigured: Bool
     private let clock: @Sendable () -> Double
     private let state: Locked<State>
 
@@ -40,12 +36,11 @@ final class SingleServer: Sendable {
     ///   - launcher: the one to use unless the settings have a command.
     ///   - clock: returns the planner's time.
     init(
-        _ settings: StartSettings, launcher: Launcher = .warmUp, isConfigured: Bool = true,
+        _ settings: StartSettings, launcher: Launcher = .warmUp,
         clock: @escaping @Sendable () -> Double = { JobClock.now }
     ) {
         self.settings = settings
         self.launcher = settings.command.map(Launcher.command) ?? launcher
-        self.isConfigured = isConfigured
         self.clock = clock
         state = Locked(State(planner: Planner(Planner.Settings(settings), Planner.Memory(prefix: ""), now: clock())))
     }
@@ -68,7 +63,7 @@ final class SingleServer: Sendable {
         update { state, _ in
             let seconds = state.planner.startSeconds.map { max($0, 1) }
             var offer = StartOffer(
-                sites: state.startsForAnyone ? [StartOffer.any] : settings.sites,
+                sites: settings.sites,
                 seconds: (seconds ?? StartOffer.defaultSeconds).rounded(), isGuess: seconds == nil,
                 isKept: state.planner.isKept)
             offer.isLoadOnly = launcher == .load
@@ -79,9 +74,7 @@ final class SingleServer: Sendable {
     /// Why a user of another site may not start the model; nil if they may.
     func refusal(of user: UserIdentity?, from site: String) -> String? {
         guard launcher != .load else { return nil }
-        var consent = settings
-        if state.withLock({ $0.startsForAnyone }) { consent.sites = [StartOffer.any] }
-        return consent.refusal(of: user, from: site)
+        return settings.refusal(of: user, from: site)
     }
 
     func requestStart(by requester: Requester) -> Planner.StartAnswer {
@@ -130,7 +123,6 @@ final class SingleServer: Sendable {
         // A model with a start command counts as stopped, not offline, while it is down.
         if settings.command != nil, adjusted.state == .offline { adjusted.state = .stopped }
         return update { state, now in
-            state.startsForAnyone = observation.startsForAnyone && !isConfigured
             state.server = Planner.ServerState(adjusted)
             state.directives += state.planner.onServerState(state.server, now: now)
             switch state.planner.directPhase(now: now) {
@@ -254,7 +246,7 @@ extension ModelConfiguration {
     /// A model behind Globus Compute or a FIRST gateway is started by its first request, which the site's own users may always send. Any other
     /// server must be started externally, unless a command is given.
     var singleServer: SingleServer? {
-        if backend.kind.startsOnDemand { return SingleServer(start ?? StartSettings(), isConfigured: start != nil) }
+        if backend.kind.startsOnDemand { return SingleServer(start ?? StartSettings()) }
         return start.flatMap { $0.command == nil ? nil : SingleServer($0) }
     }
 }

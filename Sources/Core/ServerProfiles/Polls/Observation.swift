@@ -13,8 +13,6 @@ package struct Observation: Sendable, Equatable {
     package var location = ModelLocation.atServer
     /// Whether the server loads the model on demand; it may be unloaded now or later.
     package var loadsOnRequest = false
-    /// Any admitted user's request may start it, unless the site has configured `start`.
-    package var startsForAnyone = false
     /// Whether a start in progress can no longer succeed.
     package var endsStart = false
     package var engine: String?
