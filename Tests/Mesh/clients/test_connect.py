@@ -185,7 +185,7 @@ def test_a_token_and_data_stay_where_they_belong(sites: Mesh, user: User):
     alpha = sites.node("alpha").api
     user.environment["MESHNODE_TOKEN"] = user.succeed("keys", "create", "mine", "--node", alpha).stdout.strip()
     with connected(user, "--node", alpha) as local:
-        assert local.states()["beta"] == "it does not know this token" and local.entry() == "alpha"
+        assert "it does not know this token" in local.states()["beta"] and local.entry() == "alpha"
     assert "does not know this token" in user.fail("connect", "--node", sites.node("beta").api)
 
 

@@ -17,7 +17,7 @@ from testkit.clients.local_proxy import MESSAGES, SECONDS, Local, connected
 from testkit.inference.scripted import TEXT
 from testkit.processes import private_bytes, wait_for
 from testkit.rigs import namespace
-from testkit.rigs.laptop import MODEL, Remote
+from testkit.rigs.laptop import MODEL, WEAK_TOKEN, Remote
 from testkit.rigs.sites import DAY
 from testkit.stand_ins.connect_proxy import ConnectProxy
 
@@ -43,6 +43,18 @@ def await_state(local: Local, site: str, words: str) -> None:
         return True
 
     wait_for(f"the state of {site}", has_state, SECONDS)
+
+
+def test_another_site_is_not_asked_about_a_weak_token(remote: Remote):
+    """Both sites know the token. The question would let beta guess it offline."""
+    home = remote.start("alpha")
+    remote.start("beta")
+    remote.laptop.environment["MESHNODE_TOKEN"] = WEAK_TOKEN
+    with connected(remote.laptop, "--node", home) as local:
+        await_entry(local, "alpha")
+        remote.kill("alpha")
+        assert local.chat().json()["error"]["code"] == "no_node"
+        await_state(local, "beta", "not random enough")
 
 
 def assert_stream_survives(remote: Remote, local: Local, fault: Callable[[], None]) -> None:

@@ -9,8 +9,7 @@ import pytest
 
 from clients.test_connect_network import await_entry
 from testkit.clients.local_proxy import connected
-from testkit.rigs.laptop import Remote
-from testkit.rigs.nodes import TOKENS
+from testkit.rigs.laptop import RANDOM_TOKEN, Remote
 
 pytestmark = pytest.mark.timeout(400)
 
@@ -43,7 +42,7 @@ def test_the_service_gets_token_and_ca(remote: Remote, monkeypatch: pytest.Monke
     remote.laptop.environment |= {"PATH": str(home), "MESHNODE_CA": spell(remote.web.file)}
     unit = home / ".config/systemd/user/meshnode-connect.service"
     with connected(remote.laptop, "--node", remote.url("alpha")) as local:
-        assert TOKENS["user"] not in unit.read_text() and local.states()
+        assert RANDOM_TOKEN not in unit.read_text() and local.states()
         await_entry(local, "alpha")
     assert (home / "systemctl-disable").exists() and not unit.exists() and not list(home.rglob("*.token"))
 

@@ -1,6 +1,7 @@
 """For tests of `meshnode connect`: a user with a clock of their own, and the federations that they reach."""
 
 import contextlib
+import hashlib
 import os
 import pathlib
 import subprocess
@@ -20,6 +21,11 @@ from testkit.stand_ins.globus import emulated
 from testkit.stand_ins.tcp_relay import Relay
 
 MODEL = "twin"
+RANDOM_TOKEN = hashlib.sha256(b"user").hexdigest()
+WEAK_TOKEN = TOKENS["user"]
+TOKEN_SETTINGS = [
+    {"name": name, "role": role, "sha256": hashlib.sha256(token.encode()).hexdigest()} for name, role, token in
+    [("user", "user", RANDOM_TOKEN), ("careless", "user", WEAK_TOKEN), ("operator", "operator", TOKENS["operator"])]]
 
 
 class Laptop(User):
@@ -62,7 +68,7 @@ class Remote(contextlib.ExitStack):
         self.script = self.enter_context(contextlib.closing(Script(servers=1)))
         self.relays: dict[str, Relay] = {}
         self.laptop = Laptop(folder / "laptop")
-        self.laptop.environment |= {"MESHNODE_TOKEN": TOKENS["user"], "MESHNODE_CA": str(self.web.file)}
+        self.laptop.environment |= {"MESHNODE_TOKEN": RANDOM_TOKEN, "MESHNODE_CA": str(self.web.file)}
         self._running: dict[str, tuple[subprocess.Popen, str]] = {}
 
     def url(self, site: str) -> str:
@@ -76,7 +82,7 @@ class Remote(contextlib.ExitStack):
         web = (issuer or self.web).issue(site, "n1", identities=[], address=certified or self.address)
         path = write_configuration(
             self.folder, self.authority.issue(site, "n1"), "tests", site, "n1",
-            [seed for _, seed in self._running.values()], loops=1,
+            [seed for _, seed in self._running.values()], loops=1, tokens=TOKEN_SETTINGS,
             listen={"api": f"127.0.0.1:{relay.target_port}", "mesh": mesh}, advertise={"api": self.url(site)},
             tls={"certificateFile": str(web.certificate_file), "keyFile": str(web.key_file)},
             models=[{"id": MODEL, "backend": {"kind": "openai", "url": f"http://127.0.0.1:{self.script.ports[0]}/v1"}}])

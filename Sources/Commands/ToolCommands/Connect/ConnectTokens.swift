@@ -1,3 +1,4 @@
+import APITypes
 import Base
 import CLinux
 import ClientCommands
@@ -19,6 +20,12 @@ final class ConnectTokens: Sendable {
     private let entries = Locked<[String: Entry]>([:])
     /// The stored refresh token and its replacement, which may not have been saved if the disk is full.
     private let rotation = Locked<(stored: String, current: String)?>(nil)
+
+    /// The user's own token, if other sites may be asked whether they know it. The question would let them guess a weak token offline.
+    var provableToken: String? {
+        guard let explicitToken, TokenStrength.isRandom(Array(explicitToken.utf8)) else { return nil }
+        return explicitToken
+    }
 
     init(explicitToken: String?, store: TokenStore, federation: String) {
         self.explicitToken = explicitToken

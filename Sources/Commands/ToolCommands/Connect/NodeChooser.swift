@@ -67,7 +67,8 @@ final class NodeChooser {
     func exclusion(of node: EntryNode) -> String? {
         if node.problem != nil || isHome(node) { return node.problem }
         if federation.hasDataRules { return "the data rules of \(federation.homeSite) may not apply there" }
-        return connector.tokens.explicitToken == nil || node.knowsToken == true ? nil : "it does not know this token"
+        if connector.tokens.explicitToken == nil || node.knowsToken == true { return nil }
+        return "it does not know this token, or the token is not random enough to ask"
     }
 
     func recordSuccess(_ node: EntryNode) {
@@ -121,7 +122,7 @@ final class NodeChooser {
         defer { node.isBeingProbed = false }
         let challenge =
             node.knowsToken != nil || isHome(node)
-            ? nil : connector.tokens.explicitToken.map { TokenChallenge(token: $0, api: url) }
+            ? nil : connector.tokens.provableToken.map { TokenChallenge(token: $0, api: url) }
         var mayRetry = node.problem == nil
         while true {
             do throws(TransportError) {
