@@ -25,6 +25,7 @@ struct Program {
 
     private static func run() {
         configureAllocator()
+        CoreFiles.disable()
         ChildProcess.dieWithParent()
         Signals.block()
         do throws(UsageError) {

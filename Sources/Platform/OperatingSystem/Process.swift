@@ -19,6 +19,18 @@ package enum Exit {
     }
 }
 
+/// A core file would put the prompts, tokens and keys in memory on the disk.
+package enum CoreFiles {
+    /// Lowers only the soft limit, so that `prlimit --core=unlimited --pid PID` can allow a core file for debugging.
+    package static func disable() {
+        let resource = __rlimit_resource_t(RLIMIT_CORE.rawValue)
+        var limit = rlimit()
+        getrlimit(resource, &limit)
+        limit.rlim_cur = 0
+        setrlimit(resource, &limit)
+    }
+}
+
 /// The Swift runtime looks up its threads in /proc whenever work waits, and traps without a message if one is not there.
 package enum ProcFileSystem {
     /// What is wrong with /proc, and what to do; nil if it shows this process's PID namespace.

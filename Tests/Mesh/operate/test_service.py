@@ -4,6 +4,7 @@ import contextlib
 import http.client
 import json
 import pathlib
+import resource
 import signal
 import socket
 import subprocess
@@ -268,3 +269,13 @@ def test_operators_routes_are_at_their_own_port(place: Place):
         for path in ("/mesh/topology", "/metrics", "/mesh/console", "/v1/models"):
             answer = httpx.get(f"http://127.0.0.1:{own}{path}", headers=place.headers("operator"))
             assert answer.status_code == 200, path
+
+
+def test_a_crash_leaves_no_core_file_with_prompts(place: Place):
+    before = resource.getrlimit(resource.RLIMIT_CORE)
+    resource.setrlimit(resource.RLIMIT_CORE, (before[1], before[1]))
+    try:
+        with place.running() as process:
+            assert resource.prlimit(process.pid, resource.RLIMIT_CORE) == (0, before[1])
+    finally:
+        resource.setrlimit(resource.RLIMIT_CORE, before)
