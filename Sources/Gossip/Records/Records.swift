@@ -225,6 +225,8 @@ public struct Variant: Codable, Sendable, Equatable {
     public var reasoning: ReasoningLevels?
     /// Nil unless its server has answered a probe.
     public var probe: ProbeResults?
+    /// Nil unless its servers have shown something of their weights.
+    public var evidence: WeightsEvidence?
 
     public static let maxSummaryBytes = 500
 
@@ -323,7 +325,7 @@ extension Variant {
         case id, aliases, state, backend, repository, revision, dtype, contextTokens, capabilities, engine, engineVersion
         case etaSeconds, walltimeRemainingSeconds, policy, access, direct, start
         case highAssurance, dataClasses, path, lacks, stateReason, retirement, parent, promptCache, endpoints, reasoning
-        case probe, shortensPrompts
+        case probe, shortensPrompts, evidence
         case summary = "description"
     }
 
@@ -375,6 +377,7 @@ extension Variant {
             dataClasses: dataClasses, path: path)
         self.lacks = lacks
         probe = try? container.decodeIfPresent(ProbeResults.self, forKey: .probe)
+        evidence = try? container.decodeIfPresent(WeightsEvidence.self, forKey: .evidence)?.bounded
         endpoints = try container.decodeIfPresent(TaskEndpoints.self, forKey: .endpoints)
         reasoning = try container.decodeIfPresent(ReasoningLevels.self, forKey: .reasoning)
         parent = try container.decodeIfPresent(String.self, forKey: .parent)
@@ -433,6 +436,7 @@ extension Variant {
         try container.encodeIfPresent(endpoints, forKey: .endpoints)
         try container.encodeIfPresent(reasoning, forKey: .reasoning)
         try container.encodeIfPresent(probe, forKey: .probe)
+        if let evidence { try container.encode(evidence, forKey: .evidence) }
         if promptCache != .all { try container.encode(promptCache.rawValue, forKey: .promptCache) }
         if shortensPrompts { try container.encode(true, forKey: .shortensPrompts) }
         if !lacks.isEmpty { try container.encode(lacks, forKey: .lacks) }

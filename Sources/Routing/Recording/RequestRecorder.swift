@@ -194,13 +194,13 @@ public final class RequestRecorder: Sendable {
     }
 
     private func variantText(_ server: NodeID, _ routes: ModelRoutes) -> String {
-        routes.candidates.first { $0.node == server }?.variantText
+        routes.candidates.first { $0.node == server }?.accountedVariant
             ?? variantText(server, routes.id) ?? ""
     }
 
     /// Uses the precomputed text from the routes, to avoid formatting it for each request.
     private func variantText(_ server: NodeID, _ model: String) -> String? {
-        state.view.routes[model]?.candidates.first { $0.node == server }?.variantText
+        state.view.routes[model]?.candidates.first { $0.node == server }?.accountedVariant
     }
 
     /// Milliseconds from the arrival of the request to `until`.

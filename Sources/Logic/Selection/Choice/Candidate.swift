@@ -25,8 +25,13 @@ public final class Candidate: Sendable {
     let isOpen: Bool
     /// The context length, or `Int.max` if it is unknown or the prompts of this node's users are shortened to fit.
     public let maxContextTokens: Int
+    public let weights: Weights
+    /// The `id` of its weights.
+    public let variantID: String
     /// The value of the `X-Mesh-Variant` header.
     public let variantText: String
+    /// Its variant as accounts have it, which must agree with those of the serving node.
+    public let accountedVariant: String
     /// Candidates with the same hash accept the same users.
     let vouchingHash: Int
 
@@ -58,7 +63,10 @@ public final class Candidate: Sendable {
             (nodeState == .alive || nodeState == .suspect) && variant.state == .running && variant.access.isEmpty
             && (isLocal || !isDraining && !variant.highAssurance && variant.policy != "local")
         maxContextTokens = variant.shortensPrompts && !isRemote ? .max : variant.contextTokens.value ?? .max
-        variantText = variant.text
+        weights = Weights(of: variant, at: node.siteName)
+        variantID = weights.id
+        variantText = weights.text
+        accountedVariant = variant.text
         vouchingHash = vouching.hashValue
     }
 
@@ -97,7 +105,7 @@ public enum Exclusion: Hashable, Sendable, CustomStringConvertible {
     case contextTooShort(has: Int, needs: Int)
     case otherRevision(String?)
     case otherDtype(String?)
-    /// Not the variant that embeddings are pinned to.
+    /// Not the variant that the request names or is bound to.
     case otherVariant
     /// The job that runs it ends before the request would.
     case endsTooSoon(leftSeconds: Double, neededSeconds: Double)
@@ -182,40 +190,8 @@ extension [Candidate] {
     }
 }
 
-/// Identifies a variant of a model, as far as it is known. Embeddings from different variants are not comparable and vector stores keep them for
-/// years, so a caller's embeddings stay on one variant.
-public struct VariantKey: Hashable, Sendable {
-    public let repository: String?
-    public let revision: String?
-    public let dtype: String?
-
-    public init(of variant: Variant) {
-        // Servers report the path that they were started with, which differs between sites.
-        repository = variant.repository.provenance == .declared ? variant.repository.value : nil
-        revision = variant.revision.value
-        dtype = variant.dtype.value
-    }
-
-    /// The default variant for embeddings, or nil if there is only one. It is the variant that most sites have, with ties broken by name. Node
-    /// state is ignored so that the result is stable, and sites are counted so that none can decide by running many nodes.
-    public static func ofEmbeddings(among candidates: [Candidate]) -> VariantKey? {
-        guard let first = candidates.first.map({ VariantKey(of: $0.variant) }),
-            candidates.contains(where: { VariantKey(of: $0.variant) != first })
-        else { return nil }
-        var sites: [VariantKey: Set<String>] = [:]
-        for candidate in candidates where candidate.usableCapabilities.contains(.embeddings) {
-            sites[VariantKey(of: candidate.variant), default: []].insert(candidate.node.siteName)
-        }
-        guard sites.count > 1 else { return nil }
-        return sites.max { one, other in (one.value.count, other.key.order) < (other.value.count, one.key.order) }?.key
-    }
-
-    /// A sort key that puts known values before unknown ones.
-    private var order: String { [revision, dtype, repository].map { $0 ?? "\u{10ffff}" }.joined(separator: "\u{0}") }
-}
-
 extension Variant {
-    /// The value of the `X-Mesh-Variant` header.
+    /// The revision and the data type, as accounts and signed records have them.
     public var text: String { "revision=\(revision.value ?? "unknown"); dtype=\(dtype.value ?? "unknown")" }
 
     public func lists(endpoint: String) -> Bool { endpoints?.names.contains(endpoint) == true }

@@ -33,13 +33,17 @@ extension Choice {
         if needs.contextTokens > candidate.maxContextTokens {
             return .contextTooShort(has: candidate.maxContextTokens, needs: needs.contextTokens)
         }
-        if let revision = needs.revision, candidate.variant.revision.value != revision {
+        if let revision = needs.revision, !candidate.weights.has(revision: revision) {
             return .otherRevision(candidate.variant.revision.value)
         }
-        if let dtype = needs.dtype, candidate.variant.dtype.value != dtype {
+        if let dtype = needs.dtype, !candidate.weights.has(dtype: dtype) {
             return .otherDtype(candidate.variant.dtype.value)
         }
-        if let variant = needs.variant, VariantKey(of: candidate.variant) != variant { return .otherVariant }
+        if let binding = needs.variant {
+            if !binding.admits(candidate.weights) { return .otherVariant }
+        } else if let id = needs.variantID, !candidate.weights.isNamed(id) {
+            return .otherVariant
+        }
         if let endpoint = needs.endpoint, !candidate.variant.lists(endpoint: endpoint) { return .lacksEndpoint }
         if needs.policy == .pinned, let order = needs.order, !order.contains(candidate.node.siteName) { return .notPinned }
         return nil

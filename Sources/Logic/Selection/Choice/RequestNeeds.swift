@@ -72,7 +72,8 @@ extension RequestNeeds {
             var sites: [String]?
             var revision: String?
             var dtype: String?
-            var variant: VariantKey?
+            var variantID: String?
+            var variant: VariantBinding?
             var endpoint: String?
             var reliable: Capabilities = []
             var data = DataRestrictions.none
@@ -111,10 +112,19 @@ extension RequestNeeds {
         set { pinned.dtype = newValue }
     }
 
-    /// The exact variant that is required, or nil for any.
-    public var variant: VariantKey? {
+    /// The `Weights.id` that `Mesh-Require` names. It no longer counts once `variant` is set.
+    public var variantID: String? {
+        get { pins?.values.variantID }
+        set { if pins != nil || newValue != nil { pinned.variantID = newValue } }
+    }
+
+    /// Whether the caller has asked for certain weights.
+    public var namesVariant: Bool { variantID != nil || revision != nil || dtype != nil }
+
+    /// The weights that the request is bound to, or nil for any.
+    public var variant: VariantBinding? {
         get { pins?.values.variant }
-        set { pinned.variant = newValue }
+        set { if pins != nil || newValue != nil { pinned.variant = newValue } }
     }
 
     /// The endpoint that a task is for; nil for other requests.

@@ -158,7 +158,7 @@ struct EligibilityFilter {
 
     init(_ needs: borrowing RequestNeeds) {
         isPlain =
-            needs.sites == nil && needs.blocks == nil && needs.data.isEmpty && needs.revision == nil && needs.dtype == nil
+            needs.sites == nil && needs.blocks == nil && needs.data.isEmpty && !needs.namesVariant
             && needs.variant == nil && needs.endpoint == nil && needs.policy != .pinned && needs.reliable.isEmpty
         needsVouching = !needs.ignoresAccess && needs.user != nil
     }

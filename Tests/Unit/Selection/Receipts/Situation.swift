@@ -33,7 +33,7 @@ struct Situation {
         }
         if random.next() % 6 == 0 { needs.contextTokens = 3000 }
         if random.next() % 10 == 0 { needs.revision = "r1" }
-        if random.next() % 10 == 0 { needs.variant = VariantKey(of: candidates[0].variant) }
+        if random.next() % 10 == 0 { needs.variant = VariantBinding(candidates[0].weights, .same) }
         if random.next() % 2 == 0 {
             needs.promptTokens = Int(random.next() % 30_000)
             needs.answerTokens = Int(random.next() % 3000)
