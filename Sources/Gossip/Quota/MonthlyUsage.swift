@@ -10,10 +10,13 @@ public struct MonthlyUsage: Codable, Sendable, Hashable {
         var earlier = 0
         var today = 0
 
+        var month: UInt64 { CalendarMonth.number(ofDay: day) }
+        var total: Int { earlier + today }
+
         /// The same tally on another day.
         func on(_ other: UInt64) -> Tally {
-            guard CalendarMonth.number(ofDay: other) == CalendarMonth.number(ofDay: day) else { return Tally(day: other) }
-            return other > day ? Tally(day: other, earlier: earlier + today) : self
+            guard CalendarMonth.number(ofDay: other) == month else { return Tally(day: other) }
+            return other > day ? Tally(day: other, earlier: total) : self
         }
 
         public static func empty(on day: UInt64) -> Tally { Tally(day: day) }
@@ -27,7 +30,9 @@ public struct MonthlyUsage: Codable, Sendable, Hashable {
     public let key: QuotaKey
     public var limit: Int
     private var own: Tally
-    /// The latest tally of each other node. That of a node which is gone still counts.
+    /// This node's tallies of the months that the clock has left, as in `LeftWindows`. Nil if there are none.
+    private var left: [Tally]?
+    /// The latest tally of each other node in each month. That of a node which is gone still counts.
     private var others: [Reported] = []
 
     /// Rules have no space in their names.
@@ -55,16 +60,35 @@ public struct MonthlyUsage: Codable, Sendable, Hashable {
     /// What no node has used, as far as this one knows.
     private var remaining: Int { max(0, others.reduce(todaysLimit - own.today) { $0 - $1.tally.on(day).today }) }
 
+    private var tallies: [Tally] { [own] + (left ?? []) + others.map(\.tally) }
+
     /// Whether nothing of the month of `wall` is known to be used.
     public func isEmpty(wall: UInt64) -> Bool {
-        let day = QuotaKey.Window.day.number(at: wall)
-        return ([own] + others.map(\.tally)).allSatisfy { $0.on(day).earlier + $0.on(day).today == 0 }
+        let month = QuotaKey.Window.month.number(at: wall)
+        return !tallies.contains { $0.month == month && $0.total > 0 }
+    }
+
+    /// Whether something is used of a month that had not ended at a time.
+    public func isUsed(since wall: UInt64) -> Bool {
+        let month = QuotaKey.Window.month.number(at: wall)
+        return tallies.contains { $0.month >= month && $0.total > 0 }
     }
 
     public mutating func advance(wall: UInt64) {
+        guard QuotaKey.Window.day.hasLeft(day, at: wall) else { return }
         let today = QuotaKey.Window.day.number(at: wall)
-        // A caller may have read the clock just before midnight.
-        if today != day, today + 1 != day { own = own.on(today) }
+        let known = ownTally(inMonthOf: today)
+        var next = known.day == today ? known : Tally(day: today, earlier: known.total)
+        // Time does not run backwards, so an earlier month is no new one.
+        if today < day { next.earlier += max(0, own.total - next.total) }
+        let kept = ((left ?? []) + [own]).filter { $0.month != next.month && $0.total > 0 }
+        left = kept.isEmpty ? nil : Array(kept.suffix(LeftWindows.maxCount))
+        own = next
+    }
+
+    private func ownTally(inMonthOf day: UInt64) -> Tally {
+        let month = CalendarMonth.number(ofDay: day)
+        return own.month == month ? own : left?.last { $0.month == month } ?? Tally(day: day)
     }
 
     /// Counts an amount that was granted at `moment`, or corrects it.
@@ -79,12 +103,14 @@ public struct MonthlyUsage: Codable, Sendable, Hashable {
     }
 
     /// This node's tally, for another that asks on a day.
-    public func tally(on day: UInt64) -> Tally { own.on(day) }
+    public func tally(on day: UInt64) -> Tally { ownTally(inMonthOf: day).on(day) }
 
     /// Records a node's answer to a question that was asked on a day.
     public mutating func record(_ tally: Tally, of node: NodeID, askedOn day: UInt64) {
         let bounded = Tally(day: day, earlier: min(max(tally.earlier, 0), limit), today: min(max(tally.today, 0), limit))
-        others.removeAll { $0.node == node }
+        others.removeAll { $0.node == node && $0.tally.month == bounded.month }
+        let months = others.indices.filter { others[$0].node == node }
+        if months.count > LeftWindows.maxCount { others.remove(at: months[0]) }
         others.append(Reported(node: node, tally: bounded))
     }
 

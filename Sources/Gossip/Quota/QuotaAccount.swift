@@ -37,6 +37,7 @@ struct QuotaAccount: Sendable {
     private var borrowers = QuotaBorrowers()
     /// No lender had anything left; do not ask again before this time, in milliseconds since 1970.
     private(set) var exhaustedUntil: UInt64 = 0
+    private var leftWindows = LeftWindows()
 
     init(_ quota: Quota, openedBy: String? = nil, now: UInt64) {
         self.openedBy = openedBy
@@ -54,11 +55,11 @@ struct QuotaAccount: Sendable {
     static func decayed(_ need: Int, windows: UInt64) -> Int { need >> Int(min(windows, 63)) }
 
     var available: Int { max(share + borrowed, emergencyShare) - lent - taken }
+    private var use: LeftWindows.Use { LeftWindows.Use(window: window, taken: taken, lent: lent, borrowed: borrowed) }
     private var retryMilliseconds: UInt64 { min(windowMilliseconds / Self.retryDivisor, 60_000) }
 
     /// Advances the time and applies a changed limit.
     mutating func update(limit: Int, now: UInt64) {
-        let current = quota.key.window.number(at: now)
         let limit = Self.clamped(limit)
         if quota.limit != limit {
             quota.limit = limit
@@ -66,16 +67,18 @@ struct QuotaAccount: Sendable {
             emergencyShare = 0
             membershipVersion = 0
         }
-        // One window back means a caller that read the clock slightly earlier, or a small clock correction, so keep the usage. Further back means
-        // that the clock was wrong before, so reset rather than wait for it to catch up.
-        guard current > window || window - current > 1 else { return }
+        guard quota.key.window.hasLeft(window, at: now) else { return }
+        let current = quota.key.window.number(at: now)
         let isNext = current == window &+ 1
-        // After a clock error, discard all history.
+        // After a clock error, the past says nothing about the need.
         let windowsPassed = current > window ? current - window : .max
         takenBefore = Self.decayed(max(taken, takenBefore / 2), windows: windowsPassed - 1)
         borrowers.begin(windowsPassed: windowsPassed)
-        lent = isNext ? lentAhead : 0
-        (taken, borrowed, lentAhead, exhaustedUntil, membershipVersion) = (0, 0, 0, 0, 0)
+        let known = leftWindows.move(from: use, to: current)
+        taken = known.taken
+        borrowed = known.borrowed
+        lent = known.lent + (isNext ? lentAhead : 0)
+        (lentAhead, exhaustedUntil, membershipVersion) = (0, 0, 0)
         emergencyShare = 0
         lenders.removeAll(keepingCapacity: true)
         window = current
@@ -241,6 +244,16 @@ struct QuotaAccount: Sendable {
             borrowers: borrowers.snapshot)
     }
 
+    /// The counts of the windows that had not ended at a time. That of the account's own window is last.
+    func counts(since wall: UInt64) -> [QuotaSnapshot.Count] {
+        let first = quota.key.window.number(at: wall)
+        let left = leftWindows.all.filter { $0.window >= first }.map {
+            QuotaSnapshot.Count(quota: quota, window: $0.window, taken: $0.taken, borrowed: $0.borrowed, lent: $0.lent)
+        }
+        let isUsed = !use.isEmpty || lentAhead > 0
+        return isUsed && window >= first ? left + [snapshot] : left
+    }
+
     mutating func restore(_ count: QuotaSnapshot.Count) {
         // A lease for the current window may have been granted during the previous one.
         if count.window &+ 1 == window {
@@ -248,7 +261,12 @@ struct QuotaAccount: Sendable {
             borrowers = QuotaBorrowers(count.borrowers)
             borrowers.begin(windowsPassed: 1)
         }
-        guard count.window == window else { return }
+        guard count.window == window else {
+            return leftWindows.add(
+                LeftWindows.Use(
+                    window: count.window, taken: Self.clamped(count.taken), lent: Self.clamped(count.lent),
+                    borrowed: Self.clamped(count.borrowed)))
+        }
         lentAhead = Self.clamped(count.lentAhead)
         taken = Self.clamped(count.taken)
         borrowed = Self.clamped(count.borrowed)

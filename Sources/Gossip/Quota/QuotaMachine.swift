@@ -394,9 +394,12 @@ extension QuotaMachine {
 
     /// The state to persist: the daily counts that were used, and the members that count us.
     ///
-    /// - Parameter isComplete: whether nothing more will be taken. The per-minute counts are then included.
-    public func memory(isComplete: Bool = false, wall: UInt64) -> QuotaSnapshot {
-        let counts = reports(wall: wall).map(\.count).filter { isComplete || $0.quota.key.window == .day }
+    /// - Parameters:
+    ///   - isComplete: whether nothing more will be taken. The per-minute counts are then included.
+    ///   - certain: the time that has certainly come, if the clock may be ahead. Windows that end after it are included.
+    public func memory(isComplete: Bool = false, wall: UInt64, certain: UInt64? = nil) -> QuotaSnapshot {
+        let counts = accounts.accounts.filter { isComplete || $0.quota.key.window == .day }
+            .flatMap { $0.counts(since: certain ?? wall) }
         return QuotaSnapshot(
             at: wall, isComplete: isComplete, members: members.snapshot(now: now), barred: members.excludedWindowPairs,
             counts: counts)
@@ -407,10 +410,14 @@ extension QuotaMachine {
         // If the clock was set back meanwhile, the downtime is unknown.
         let downSeconds = wall > snapshot.at ? Double(wall - snapshot.at) / 1000 : 0
         members.restore(snapshot, downSeconds: downSeconds, present: present, now: now)
-        for count in snapshot.counts.prefix(settings.maxKeys) where count.quota.isShared {
-            withAccount(of: count.quota.key, limit: count.quota.limit, wall: wall) { $0.restore(count) }
-            used[count.quota.key.window] = max(used[count.quota.key.window], count.window)
+        let counts = snapshot.counts.filter(\.quota.isShared)
+        for count in counts {
+            let key = count.quota.key
+            withAccount(of: key, limit: count.quota.limit, wall: snapshot.at) { $0.restore(count) }
+            if count.window <= present[key.window] + 1 { used[key.window] = max(used[key.window], count.window) }
         }
+        // From the saved time to the present is a step of the clock like any other.
+        for count in counts { withAccount(of: count.quota.key, limit: count.quota.limit, wall: wall) { _ in } }
         guard !snapshot.isComplete else { return }
         // Usage in the current minute, and loans from the next, were not persisted.
         let next = QuotaWindows(at: wall &+ settings.clockMilliseconds)

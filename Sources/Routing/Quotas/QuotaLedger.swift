@@ -25,12 +25,16 @@ public final class QuotaLedger: Sendable {
                 now: Self.now, wall: wall))
         months = SharedMonths(me: me, days: shared, maxKeys: maxKeys, restoring: memory?.months ?? [])
         var table: [QuotaKey: QuotaCounter] = [:]
-        for count in (memory?.counts ?? []).prefix(maxKeys) where !count.quota.isShared {
-            let local = LocalCount(count.quota.key)
-            local.remember(count, wall: wall)
+        for count in memory?.counts ?? [] where !count.quota.isShared {
+            let known = table[count.quota.key]?.local
+            guard known != nil || table.count < maxKeys else { continue }
+            let local = known ?? LocalCount(count.quota.key)
+            local.remember(count, wall: memory?.at ?? wall)
             table[count.quota.key] = QuotaCounter(
                 key: count.quota.key, limit: count.quota.limit, isShared: false, local: local, shared: shared, months: nil)
         }
+        // From the saved time to the present is a step of the clock like any other.
+        for counter in table.values { _ = counter.status(nowMilliseconds: wall) }
         counters = Locked(table)
     }
 
@@ -84,7 +88,8 @@ public final class QuotaLedger: Sendable {
     private func reports() -> [QuotaReport] {
         let wall = Self.wall
         let leased = shared.read { $0.reports(wall: wall) }.filter { !MonthlyUsage.isPartOfMonth($0.count.quota.key) }
-        return locals.compactMap { $0.report(wall: wall) } + leased + months.used(wall: wall).map { $0.report(wall: wall) }
+        let monthly = months.all(wall: wall).filter { !$0.isEmpty(wall: wall) }.map { $0.report(wall: wall) }
+        return locals.compactMap { $0.report(wall: wall) } + leased + monthly
     }
 
     private var locals: [LocalCount] { counters.withLock { $0.values.filter { !$0.isShared }.map(\.local) } }
@@ -96,11 +101,11 @@ public final class QuotaLedger: Sendable {
     /// - Parameter isComplete: whether nothing will be taken after this call.
     public func memory(isComplete: Bool = false) -> QuotaSnapshot {
         let wall = Self.wall
-        var memory = shared.read { $0.memory(isComplete: isComplete, wall: wall) }
-        memory.counts += locals.compactMap { $0.report(wall: wall)?.count }.filter {
-            isComplete || $0.quota.key.window != .minute
-        }
-        let usedMonths = months.used(wall: wall)
+        // A count is deleted like other data: not because of a leap of the clock.
+        let certain = Retention.milliseconds(wall)
+        var memory = shared.read { $0.memory(isComplete: isComplete, wall: wall, certain: certain) }
+        memory.counts += locals.flatMap { $0.counts(since: certain) }.filter { isComplete || $0.quota.key.window != .minute }
+        let usedMonths = months.all(wall: wall).filter { $0.isUsed(since: certain) }
         memory.months = usedMonths.isEmpty ? nil : usedMonths
         return memory
     }
@@ -258,6 +263,8 @@ final class LocalCount: Sendable {
     func status(limit: Int, wall: UInt64) -> QuotaStatus { quota.withLock { $0.status(limit: limit, wall: wall) } }
 
     func report(wall: UInt64) -> QuotaReport? { quota.withLock { $0.report(wall: wall) } }
+
+    func counts(since wall: UInt64) -> [QuotaSnapshot.Count] { quota.withLock { $0.counts(since: wall) } }
 
     func remember(_ count: QuotaSnapshot.Count, wall: UInt64) { quota.withLock { $0.remember(count, wall: wall) } }
 }

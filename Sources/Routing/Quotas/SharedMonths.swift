@@ -186,8 +186,10 @@ final class SharedMonths: Sendable {
         }
     }
 
-    /// The limits of which something is used in this month.
-    func used(wall: UInt64) -> [MonthlyUsage] {
-        state.withLock { $0.entries.values.map(\.usage) }.filter { !$0.isEmpty(wall: wall) }
+    /// All limits, as of a time.
+    func all(wall: UInt64) -> [MonthlyUsage] {
+        var all = state.withLock { $0.entries.values.map(\.usage) }
+        for index in all.indices { all[index].advance(wall: wall) }
+        return all
     }
 }
