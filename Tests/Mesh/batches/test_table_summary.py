@@ -85,6 +85,12 @@ def test_simulated_answers_are_counted_also_after_a_retry(node):
     retry = node.client.post(f"/v1/batches/{first}/retry", json={"parameters": {"max_tokens": 100}})
     for batch in (first, await_end(node.client, retry)["id"]):
         assert summary_of(node, batch)["methods"].startswith("1 row got a simulated answer")
+        for form in ("csv", "jsonl"):
+            lines = node.client.get(f"/v1/batches/{batch}/table?format={form}").text.splitlines()
+            assert ["simulated:" in line for line in lines] == [False, True, False, False]
+    further = {"input_file_id": first, "endpoint": "/v1/chat/completions", "completion_window": "24h",
+               "table": {"model": "m", "prompt": "Now {a}"}}
+    assert b"simulated:" in result_of(node.client, node.client.post("/v1/batches", json=further))
     real = await_end(node.client, create(node.client, "a\nreal\n"))["id"]
     assert "simulated" not in summary_of(node, real)["methods"]
 

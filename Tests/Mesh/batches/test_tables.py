@@ -209,6 +209,8 @@ def test_the_reader_agrees_with_pythons(node):
         ('a,b\n1,"open\n3,"closed"\n', {}, "unclosed_quote", "row 2, column 2"),
         ("a,b\n1,2\n3,4\n5,six, seven\n", {}, "too_many_cells", "row 4 has 3 cells"),
         ("a,b\n1,2\n" + "," * 16_384, {}, "too_many_columns", "row 3"),
+        (("a" + ",b" * 16_384 + "\n") * 2, {"prompt": None}, "too_many_columns", "row 1"),
+        ("A title\n" + ("a" + "\tb" * 16_384 + "\n") * 2, {"prompt": "{column 1}"}, "too_many_columns", "row 2"),
         ("a,b\n1,2\n3," + "x" * (4 << 20), {}, "row_too_long", "row 3"),
         ("a,b\n" + "1,2\n" * 50_001, {}, "too_many_requests", "50000 rows"),
         ("a,b\n", {}, "empty_file", "no row"),

@@ -67,6 +67,14 @@ struct BatchTable: Codable, Sendable, Equatable {
         return Self.padded(answer.values, to: task.valueNames.count) + [answer.error ?? ""]
     }
 
+    /// The same for a file. That is read far from any warning on the page, so each row says if its answer is no model's.
+    func newCellsInFile(of row: TableRow) -> [String] {
+        let cells = newCells(of: row)
+        guard row.origin?.isSimulated == true else { return cells }
+        let errors = ["simulated: this answer is random, and no model wrote it", row.answer?.error].compactMap(\.self)
+        return Array(cells.dropLast()) + [errors.joined(separator: "; ")]
+    }
+
     private static func padded(_ cells: [String], to count: Int) -> [String] {
         Array(cells.prefix(count)) + repeatElement("", count: max(0, count - cells.count))
     }

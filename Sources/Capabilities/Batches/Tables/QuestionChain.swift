@@ -107,7 +107,7 @@ final class EarlierTable: TableSource {
         return await offLoop(.parsing(BatchesCapability.chunkBytes)) { [self] in
             page.rows.map { row in
                 summary.add(row)
-                return TableRow(cells: first.table.cells(of: row) + first.table.newCells(of: row))
+                return TableRow(cells: first.table.cells(of: row) + first.table.newCellsInFile(of: row))
             }
         }
     }

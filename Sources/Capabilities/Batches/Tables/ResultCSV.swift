@@ -17,7 +17,7 @@ struct ResultCSV {
     }
 
     func lines(_ rows: [TableRow]) -> [UInt8] {
-        rows.flatMap { line(own: table.cells(of: $0), new: table.newCells(of: $0)) }
+        rows.flatMap { line(own: table.cells(of: $0), new: table.newCellsInFile(of: $0)) }
     }
 
     private func line(own: [String], new: [String]) -> [UInt8] {

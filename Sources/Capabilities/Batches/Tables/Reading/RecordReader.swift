@@ -143,9 +143,7 @@ struct RecordReader {
     }
 
     private mutating func endCell() throws(TableError) {
-        guard cells.count < Self.maxColumns else {
-            throw TableError("too_many_columns", "row \(number) has more than \(Self.maxColumns) cells")
-        }
+        guard cells.count < Self.maxColumns else { throw .tooManyColumns(inRow: number) }
         cells.append(String(decoding: cell, as: UTF8.self))
         cell.removeAll(keepingCapacity: true)
         isAtCellStart = true

@@ -22,6 +22,15 @@ struct TableError: Error, Equatable {
                 + "\(layout.format.rawValue), give each column a heading, or name the header's row")
     }
 
+    static let tooManyColumnsCode = "too_many_columns"
+
+    static func tooManyColumns(inRow number: Int) -> TableError {
+        TableError(
+            tooManyColumnsCode,
+            "row \(number) has more than \(RecordReader.maxColumns) cells: remove the columns that the prompt does not need. "
+                + "If the file has one text a row, give its format as `column` or `lines`")
+    }
+
     static func tooManyRows(limit: Int) -> TableError {
         TableError("too_many_requests", "a table may have at most \(limit) rows here: split it")
     }

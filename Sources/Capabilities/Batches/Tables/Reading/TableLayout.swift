@@ -72,6 +72,10 @@ struct TableLayout: Equatable {
             let what = hints.headerRow.map { "no header in row \($0)" } ?? "no rows"
             throw samples.lazy.compactMap(\.error).first ?? TableError("empty_file", "the file has \(what)")
         }
+        // A separator that gives too many cells has yielded no guess, and the others would take its rows for long texts.
+        if let error = samples.compactMap(\.error).first(where: { $0.code == TableError.tooManyColumnsCode }) {
+            guard guesses.contains(where: { $0.isRegular && $0.layout.format == layout.format }) else { throw error }
+        }
         guard layout.header.reduce(0, { $0 + $1.utf8.count }) <= maxHeaderBytes else {
             throw TableError("row_too_long", "the header has more than \(maxHeaderBytes >> 10) KiB")
         }

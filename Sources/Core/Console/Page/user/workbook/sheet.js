@@ -74,7 +74,9 @@ function forEachCell(row, visit) {
     for (const cell of row.children) {
         const reference = attribute(cell, "r");
         column = reference ? columnOf(reference) : column + 1;
-        if (column >= MAX_COLUMNS) throw new RangeError();
+        if (column >= MAX_COLUMNS) {
+            throw new WorkbookError(`This sheet has more than ${count(MAX_COLUMNS)} columns. Remove those that you do not need.`);
+        }
         if (cell.children.length) visit(cell, column);
     }
 }
