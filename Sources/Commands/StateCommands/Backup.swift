@@ -17,6 +17,9 @@ struct Backup {
     var files: [String]
     let node: BackupManifest.Node?
     var origin: BackupManifest.Origin?
+    /// Users' files and batches; nil to leave them out. So are those that `presentBatches` has.
+    var batches: BatchBackup?
+    var presentBatches: BatchBackup?
 
     /// Maximum size of a file other than a database. A node reads none larger.
     static let maxFileBytes = 64 << 20
@@ -64,6 +67,11 @@ struct Backup {
 
     private func writeContents(_ folder: String, at time: String) throws(CommandFailure) -> BackupManifest {
         var manifest = BackupManifest(at: time, node: node, origin: origin)
+        // These come first: the databases then have their creators' keys, and the response of a background batch that ends meanwhile.
+        if let batches {
+            try batches.copy(to: BatchBackup(in: folder), except: presentBatches)
+            manifest.batches = try BatchBackup(in: folder).summary()
+        }
         for path in try copyState(to: folder) { manifest.files.append(try Self.manifestEntry(path, in: folder)) }
         for file in Set(files).sorted() where !isStateFile(file) {
             let path = BackupManifest.files + Self.normalized(file)
@@ -187,6 +195,8 @@ struct BackupManifest: Codable, Equatable {
     /// Absent without the configuration, and up to 0.3.0.
     var origin: Origin?
     var files: [File] = []
+    /// Absent if users' files and batches were left out, as up to 0.5.0.
+    var batches: BatchBackup.Summary?
 
     /// The names of the state files.
     var stateNames: [String] {
@@ -195,8 +205,9 @@ struct BackupManifest: Codable, Equatable {
 
     /// Reads a backup's manifest and verifies each file against it.
     ///
+    /// - Parameter withBatches: if false, the result is that of a backup without users' files and batches.
     /// - Throws: a failure with exit code 1 that says what is wrong with the backup.
-    static func loadVerified(_ backup: String) throws(CommandFailure) -> BackupManifest {
+    static func loadVerified(_ backup: String, withBatches: Bool = true) throws(CommandFailure) -> BackupManifest {
         func invalid(_ reason: String) -> CommandFailure {
             CommandFailure(exitCode: 1, message: "\(backup) is not a backup that can be restored: \(reason)")
         }
@@ -209,7 +220,7 @@ struct BackupManifest: Codable, Equatable {
         if let head = try? JSONDecoder().decode(Head.self, from: data), head.format > currentFormat {
             throw invalid("a later version of meshnode created it; restore it with that one")
         }
-        guard let manifest = try? JSONDecoder().decode(BackupManifest.self, from: data),
+        guard var manifest = try? JSONDecoder().decode(BackupManifest.self, from: data),
             manifest.files.count <= maxFiles, manifest.files.allSatisfy({ isSafe($0.path) })
         else { throw invalid("its \(fileName) is damaged") }
         for file in manifest.files {
@@ -218,6 +229,10 @@ struct BackupManifest: Codable, Equatable {
                 digest = try Digest.sha256(file: "\(backup)/\(file.path)")
             } catch { throw invalid(error.message) }
             guard digest.hex == file.sha256 else { throw invalid("\(file.path) was altered after it was written") }
+        }
+        if !withBatches { manifest.batches = nil }
+        if let expected = manifest.batches, try BatchBackup(in: backup).summary() != expected {
+            throw invalid("\(BatchBackup.name)/ was altered after it was written; --without-batches restores the rest")
         }
         return manifest
     }

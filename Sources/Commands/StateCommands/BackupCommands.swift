@@ -1,3 +1,4 @@
+import BatchesSettings
 import ClientCommands
 import CommandLine
 import Configuration
@@ -11,6 +12,7 @@ package enum BackupCommand {
         let location = try StateLocation(invocation)
         let target = StateLocation.absolute(invocation.positional(CommandSpecification.backupTarget) ?? "")
         var backup = Backup(directory: location.directory, files: location.files, node: location.node)
+        if !invocation.flag(.withoutBatches) { backup.batches = location.batches }
         if let configuration = location.configuration, let file = invocation.text(.stateConfig) {
             let origin = BackupManifest.Origin(configuration, file: file)
             let others = try NodeFiles(configuration, origin: origin)
@@ -21,6 +23,10 @@ package enum BackupCommand {
         let manifest = try backup.write(to: target)
         let bytes = manifest.files.reduce(0) { $0 + $1.bytes }
         Output.write("\(manifest.files.count) files, \(bytes >> 10) KiB, of \(location.name) are in \(target)\n")
+        if let users = manifest.batches {
+            Output.write(
+                "with users' files (\(users.files)), batches and tables (\(users.batches)): \(users.bytes >> 10) KiB\n")
+        }
         Output.note("it holds the node's keys and secrets: anyone who can read it can act as this node")
         guard let origin = backup.origin else { return }
         if manifest.hasRootKey {
@@ -28,7 +34,7 @@ package enum BackupCommand {
             Output.note("it also holds your federation's root key\(passphrase): keep it private, and off this machine")
         }
         guard origin.isShared else { return }
-        Output.write("meshnode restore brings the node back, also on a new machine, without users' files and batches\n")
+        Output.write("meshnode restore brings the node back, also on a new machine\n")
     }
 }
 
@@ -43,6 +49,10 @@ struct StateLocation {
     var formerNodes: [BackupManifest.Node] = []
 
     var name: String { node.map { "\($0.site)/\($0.node)" } ?? directory }
+
+    var batches: BatchBackup {
+        configuration.map { BatchBackup(directory: $0.batchDirectory) } ?? BatchBackup(in: directory)
+    }
 
     /// Returns the absolute path, without a trailing slash.
     static func absolute(_ path: String) -> String {
@@ -84,7 +94,7 @@ package enum RestoreCommand {
         if let copy = MigrationBackup(path: source), StateDirectory.isFile(source) {
             return try revert(to: copy, invocation)
         }
-        let manifest = try BackupManifest.loadVerified(source)
+        let manifest = try BackupManifest.loadVerified(source, withBatches: !invocation.flag(.withoutBatches))
         let origin = manifest.sharedOrigin(in: source)
         let folder = sharedFolder(invocation)
         if let origin, let folder, !folder.isComplete {
@@ -112,7 +122,8 @@ package enum RestoreCommand {
                 exitCode: 2, message: "the node's state is in \(location.directory) already: omit --local-directory")
         }
         let restore = Restore(
-            backup: source, manifest: manifest, directory: location.directory, federation: location.node?.federation)
+            backup: source, manifest: manifest, directory: location.directory, federation: location.node?.federation,
+            batches: location.batches)
         try replaceState(at: location, with: restore)
     }
 
@@ -135,7 +146,7 @@ package enum RestoreCommand {
         let manifest = restore.manifest
         if location.node == manifest.node { try restore.addFederationChanges() }
         if StateDirectory.isInUse(location.directory) {
-            try PendingRestore.stage(restore.backup, manifest, in: location.directory)
+            try PendingRestore.stage(restore)
             Output.write(
                 "a node is running with the state in \(location.directory): the backup of \(manifest.at) is restored at its next start\n"
             )
@@ -165,6 +176,7 @@ package enum RestoreCommand {
 
     private static func printOutcome(_ outcome: Restore.Outcome) {
         if let path = outcome.previousState { Output.write("the previous state was moved to \(path)\n") }
+        if outcome.addedItems > 0 { Output.write("users' files, batches and tables that are back: \(outcome.addedItems)\n") }
         for warning in outcome.warnings { Output.note("warning: \(warning)") }
     }
 }

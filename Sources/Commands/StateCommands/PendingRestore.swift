@@ -1,4 +1,6 @@
+import BatchesSettings
 import CLinux
+import Configuration
 import Glibc
 import OperatingSystem
 import Storage
@@ -9,34 +11,43 @@ package enum PendingRestore {
     private static let refusedPrefix = "refused-restore-"
 
     /// Stages a verified backup, replacing any that is already staged.
-    static func stage(_ backup: String, _ manifest: BackupManifest, in directory: String) throws(CommandFailure) {
+    static func stage(_ restore: Restore) throws(CommandFailure) {
+        let backup = restore.backup
+        let manifest = restore.manifest
+        let directory = restore.directory
         for name in manifest.stateNames where StateDirectory.isDatabase(name) {
             try Restore.check("\(backup)/state/\(name)")
         }
         let staged = "\(directory)/\(folder)"
         discard(in: directory)
-        _ = try Backup(directory: "\(backup)/state", files: [], node: manifest.node, origin: manifest.origin).write(
-            to: staged, at: manifest.at)
-        handOver(folder, in: directory)
+        var copy = Backup(directory: "\(backup)/state", files: [], node: manifest.node, origin: manifest.origin)
+        if manifest.batches != nil { copy.batches = BatchBackup(in: backup) }
+        copy.presentBatches = restore.batches
+        _ = try copy.write(to: staged, at: manifest.at)
+        handOver(staged, toOwnerOf: directory)
     }
 
-    /// When run as root, gives an entry of the state directory to that directory's owner.
-    static func handOver(_ name: String, in directory: String) {
+    /// When run as root, gives a file or a tree to the owner of the state directory.
+    static func handOver(_ path: String, toOwnerOf directory: String) {
         var owner = stat()
-        if geteuid() == 0, stat(directory, &owner) == 0 { changeOwner("\(directory)/\(name)", in: AT_FDCWD, to: owner) }
+        if geteuid() == 0, stat(directory, &owner) == 0 { changeOwner(path, in: AT_FDCWD, to: owner) }
     }
 
     static func discard(in directory: String) { removeTree("\(directory)/\(folder)") }
 
     /// Restores the staged backup, if any. One that cannot be restored is moved aside, and the state stays unchanged.
     ///
-    /// - Parameter directory: The state directory, locked by this process, with its databases not yet open.
-    package static func run(in directory: String, federation: String, log: Logger) {
+    /// This process must have locked the state directory, and not yet opened its databases.
+    package static func run(for node: NodeConfiguration, log: Logger) {
+        let directory = node.stateDirectory
         let staged = "\(directory)/\(folder)"
         guard access(staged, F_OK) == 0 else { return }
         do throws(CommandFailure) {
             let manifest = try BackupManifest.loadVerified(staged)
-            let outcome = try Restore(backup: staged, manifest: manifest, directory: directory, federation: federation).run()
+            let outcome = try Restore(
+                backup: staged, manifest: manifest, directory: directory, federation: node.federation,
+                batches: BatchBackup(directory: node.batchDirectory)
+            ).run()
             removeTree(staged)
             log.warning(
                 "the state is restored to \(manifest.at), as requested; the previous state is in \(outcome.previousState ?? "no directory")"

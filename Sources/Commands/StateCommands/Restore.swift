@@ -17,6 +17,8 @@ struct Restore {
     let directory: String
     /// The node's present federation, if that is known.
     var federation: String?
+    /// Where the node keeps users' files and batches; nil for the state directory.
+    var batches: BatchBackup?
 
     /// The result of a restore.
     struct Outcome {
@@ -24,6 +26,8 @@ struct Restore {
         var previousState: String?
         /// Messages about data that was rolled back although it should have been preserved.
         var warnings: [String] = []
+        /// How many of users' files and batches the node lacked.
+        var addedItems = 0
     }
 
     func run() throws(CommandFailure) -> Outcome {
@@ -45,6 +49,10 @@ struct Restore {
         if !keepsFederation { try mergeStatements(in: new) }
         try preserveQuotas(in: new)
         try noteLostUsage(in: new)
+        if manifest.batches != nil {
+            let target = batches ?? BatchBackup(in: directory)
+            outcome.addedItems = try BatchBackup(in: backup).restore(to: target, ownedLike: directory)
+        }
         let old = StateDirectory.files(among: DirectoryNames.all(in: directory)).filter { !isRetained($0) }
         outcome.previousState = try StateSwap(directory: directory).swap(old, for: new)
         return outcome
@@ -57,7 +65,7 @@ struct Restore {
         for (name, file) in manifest.files(below: origin.stateDirectory) where isLost || NodeFiles.isFormerState(name) {
             guard access("\(directory)/\(name)", F_OK) != 0 else { continue }
             try file.copy(from: backup, to: "\(directory)/\(name)")
-            PendingRestore.handOver(String(name.prefix { $0 != "/" }), in: directory)
+            PendingRestore.handOver("\(directory)/\(name.prefix { $0 != "/" })", toOwnerOf: directory)
         }
     }
 

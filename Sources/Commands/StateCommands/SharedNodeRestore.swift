@@ -1,5 +1,6 @@
 import BackendsSettings
 import Base
+import BatchesSettings
 import CLinux
 import ClientCommands
 import Configuration
@@ -169,6 +170,12 @@ struct SharedNodeRestore {
         }
         for link in configuration.links where access(link.caFile, R_OK) != 0 {
             notes.append("the link to \(link.link.federation) is down until its caFile is back: the backup lacks it")
+        }
+        if manifest.batches != nil, configuration.batches.directory != nil {
+            let restored = BatchBackup(in: folder.stateDirectory).directory
+            notes.append(
+                "to move users' files and batches to batches.directory, run: meshnode batch import \(restored) "
+                    + "--config \(folder.configurationFile)")
         }
         if !configuration.submittedJobs.isEmpty {
             notes.append("if jobs named meshnode-… are left from before, cancel them")

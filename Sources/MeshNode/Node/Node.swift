@@ -84,7 +84,7 @@ final class Node {
         if let problem = ProcFileSystem.problem { log.warning(problem) }
         self.configuration = configuration
         directoryLock = try StateDirectory.claim(configuration.stateDirectory)
-        PendingRestore.run(in: configuration.stateDirectory, federation: configuration.federation, log: log)
+        PendingRestore.run(for: configuration, log: log)
         let changesFederation = FederationChange.isPending(configuration)
         try FederationChange.complete(configuration, log: log)
         retentionClock = RetentionClockFile(directory: configuration.stateDirectory, log: log)

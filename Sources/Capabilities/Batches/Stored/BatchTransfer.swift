@@ -9,10 +9,6 @@ import Trust
 ///
 /// Moved items are removed from the source, and work on them there stops. If interrupted, run it again.
 package struct BatchTransfer: Sendable {
-    /// The subdirectories to move, each with the suffix that marks its incomplete items.
-    private static let kinds = [(name: "files", incompleteSuffix: ".part"), (name: "batches", incompleteSuffix: ".new")]
-    private static let removedSuffix = ".old"
-
     private let source: String
     private let target: String
     private let site: String
@@ -27,23 +23,22 @@ package struct BatchTransfer: Sendable {
     /// - Throws: if nothing can be moved at all. Failures of individual items are in the outcome.
     package func run() throws(StorageError) -> BatchTransferOutcome {
         var outcome = BatchTransferOutcome()
-        guard Self.kinds.contains(where: { access("\(source)/\($0.name)", R_OK | X_OK) == 0 }) else {
+        guard BatchFolder.allCases.contains(where: { access("\(source)/\($0.rawValue)", R_OK | X_OK) == 0 }) else {
             throw StorageError(.file, "\(source) holds neither files nor batches that this user can read")
         }
-        for kind in Self.kinds {
-            let (from, to) = ("\(source)/\(kind.name)", "\(target)/\(kind.name)")
+        for kind in BatchFolder.allCases {
+            let (from, to) = ("\(source)/\(kind.rawValue)", "\(target)/\(kind.rawValue)")
             try withStorageError { try SecretFile.makeDirectory(to) }
             try checkOwner(of: to)
-            for name in DirectoryNames.all(in: from) {
-                guard !name.hasSuffix(kind.incompleteSuffix), !name.hasSuffix(Self.removedSuffix) else { continue }
+            for name in kind.items(in: source) {
                 guard name.dropFirst(name.hasPrefix("file-") ? 5 : 6).hasPrefix("\(site)_") else {
                     outcome.left.append("\(from)/\(name) belongs to another site: it cannot be used at site \(site)")
                     continue
                 }
                 do throws(StorageError) {
-                    if kind.name == "batches" { try fence(BatchDirectory(path: "\(from)/\(name)")) }
+                    if kind == .batches { try fence(BatchDirectory(path: "\(from)/\(name)")) }
                     try moveItem("\(from)/\(name)", to: "\(to)/\(name)", incompleteSuffix: kind.incompleteSuffix)
-                    if kind.name == "batches" { outcome.batches += 1 } else { outcome.files += 1 }
+                    if kind == .batches { outcome.batches += 1 } else { outcome.files += 1 }
                 } catch { outcome.left.append(error.message) }
             }
         }
@@ -82,7 +77,7 @@ package struct BatchTransfer: Sendable {
         }
         try syncFolder(String(to[..<(to.lastIndex(of: "/") ?? to.startIndex)]))
         // Rename first, so that a partly removed item is not mistaken for a complete one.
-        if rename(from, from + Self.removedSuffix) == 0 { removeTree(from + Self.removedSuffix) }
+        if rename(from, from + BatchFolder.removedSuffix) == 0 { removeTree(from + BatchFolder.removedSuffix) }
     }
 
     private func copyFolder(_ from: String, to: String) throws(StorageError) {

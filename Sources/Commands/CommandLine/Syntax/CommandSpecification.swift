@@ -369,14 +369,14 @@ extension CommandSpecification {
             discussion:
                 "--config adds that file and all files it refers to, including keys and certificates: protect the backup like the "
                 + "node. For meshnode share, the backup also has the root key. See \(ManualPage.backup).",
-            positionals: [backupTarget], options: [.stateConfig, .stateDirectory]),
+            positionals: [backupTarget], options: [.stateConfig, .stateDirectory, .withoutBatches]),
         CommandSpecification(
             name: .restore, summary: "replace a node's state with a backup",
             discussion:
                 "The previous state is moved to a separate directory. The audit log, the revocations and the version of "
                 + "the node's gossip records are not rolled back. "
                 + "On a new machine, the command restores the whole node of meshnode share.",
-            positionals: [backupSource], options: [.stateConfig, .stateDirectory, .localDirectory]),
+            positionals: [backupSource], options: [.stateConfig, .stateDirectory, .localDirectory, .withoutBatches]),
         CommandSpecification(
             name: .auditList, summary: "show the newest entries of a node's audit log", discussion: needsOperator,
             options: [.limit, .after] + clientOptions),

@@ -183,6 +183,8 @@ extension OptionSpecification {
     package static let stateDirectory = OptionSpecification(
         name: "--state", value: .text, placeholder: "DIR",
         summary: "the node's state directory, if there is no configuration")
+    package static let withoutBatches = OptionSpecification(
+        name: "--without-batches", value: .flag, summary: "leave out users' files, batches and tables")
 
     // MARK: Options of operator commands that act on one node
 
