@@ -96,7 +96,7 @@ def test_setup_keeps_other_settings_and_replaces_no_client_unasked(site):
     login = {"clientId": CLIENT, "secretFile": "secret", "policies": [ENDPOINT], "services": {"noProxy": ["kept.org"]}}
     change(site.path, lambda fields: fields.update(authentication={"globus": login}))
     site.path.write_text(f"// A comment.\n{site.path.read_text()}")
-    assert " add ORG/MODEL" in site.setup("--style", "job", "--scheduler", "slurm")
+    assert " add ORG/MODEL" in site.setup("--scheduler", "slurm"), "the style is job by default"
     assert "--replace" in site.setup(client=OTHER, code=1)
     site.setup("--replace", client=OTHER)
     assert all(text in site.path.read_text() for text in ("// A comment.", ENDPOINT, "kept.org"))

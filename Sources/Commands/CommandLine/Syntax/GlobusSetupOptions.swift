@@ -16,7 +16,7 @@ package enum GlobusSetupOptions {
     )
     package static let style = OptionSpecification(
         name: "--style", value: .choice(["job", "task"]), placeholder: "STYLE",
-        summary: "whether Globus only starts and stops jobs, or runs each request as a Globus task (default: task)")
+        summary: "whether Globus only starts and stops jobs, or runs each request as a Globus task (default: job)")
     package static let serverOptions = OptionSpecification(
         name: "--server-options", value: .text, placeholder: "TEXT",
         summary: "further options of vLLM, such as --enable-auto-tool-choice --tool-call-parser llama3_json for tool calls",

@@ -212,7 +212,7 @@ package enum GlobusSetupCommand {
             }
             return value
         }
-        let style = invocation.text(Options.style) ?? ask(styleAdvice + "job or task") ?? "task"
+        let style = invocation.text(Options.style) ?? ask(styleAdvice + "job or task") ?? "job"
         guard style == "job" || style == "task" else {
             throw CommandFailure(
                 exitCode: 2, message: "globus setup: invalid style \(Quoting.excerpt(style)): use job or task")
