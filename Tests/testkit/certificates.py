@@ -59,8 +59,15 @@ class Authority:
 
     def admission(self, site: str, domains: list[str] | None = None) -> str:
         """The federation operator's word, signed by the root, that a site is admitted; for users of any domain."""
+        return self.statement("admission", site=site, domains=domains or ["*"], nodes=16)
+
+    def revocation(self, site: str, node: str | None = None) -> str:
+        now = int(time.time())
+        return self.statement("revocation", site=site, node=node, revokedAt=now, expires=now + 86_400, reason="lost")
+
+    def statement(self, kind: str, **fields: object) -> str:
         now = time.time()
-        body = {"admission": {"_0": {"site": site, "domains": domains or ["*"], "nodes": 16}}}
+        body = {kind: {"_0": fields}}
         payload = {"federation": self.federation, "serial": int(now * 1000), "issuedAt": int(now), "signers": [], "body": body}
         header = {"alg": "ES256", "typ": "meshnode-statement+jws", "kid": self.certificate.fingerprint(hashes.SHA256()).hex()}
         text = ".".join(base64url(json.dumps(part, separators=(",", ":")).encode()) for part in (header, payload))

@@ -12,8 +12,8 @@ package final class PeerGate: Sendable {
     package let ledger: TrustLedger
     private let admits: @Sendable (NodeID) throws -> Void
     private let verifier: Locked<PeerVerifier>
-    /// Roots of linked federations, by name.
-    private let linked = Locked<[String: TrustBundle]>([:])
+    /// The roots and revocations of linked federations, by name.
+    private let linked = Locked<[String: TrustLedger]>([:])
     private let verifiedCertificates = VerifiedCertificates()
     private let recent = Locked(RecentChains())
     /// Newly revoked nodes that are being notified; we may still connect to them.
@@ -33,9 +33,11 @@ package final class PeerGate: Sendable {
 
     package static var now: Int64 { Int64(wallSeconds()) }
 
-    private static func verifier(_ ledger: TrustLedger, _ linked: [String: TrustBundle]) -> PeerVerifier {
-        PeerVerifier(federation: ledger.federation, bundle: ledger.bundle, linked: linked) { identity, certificate in
+    private static func verifier(_ ledger: TrustLedger, _ linked: [String: TrustLedger]) -> PeerVerifier {
+        let bundles = linked.mapValues(\.bundle)
+        return PeerVerifier(federation: ledger.federation, bundle: ledger.bundle, linked: bundles) { identity, certificate in
             ledger.refusal(of: identity, certificate, now: now)
+                ?? linked[identity.federation]?.refusal(of: identity, certificate, now: now)
         }
     }
 
@@ -58,11 +60,14 @@ package final class PeerGate: Sendable {
         }
     }
 
-    /// Replaces the roots of linked federations, keyed by name.
-    package func link(_ bundles: [String: TrustBundle]) {
-        linked.withLock { $0 = bundles }
+    /// Admits the nodes of a linked federation by the roots and revocations in this ledger, which replaces an earlier one.
+    package func link(_ ledger: TrustLedger) {
+        linked.withLock { $0[ledger.federation] = ledger }
         refresh()
     }
+
+    /// Nil until that federation's roots are read.
+    package func ledger(ofLinked federation: String) -> TrustLedger? { linked.withLock { $0[federation] } }
 
     /// Allows outgoing connections to revoked nodes so that they can be notified, until `endRevocationNotice`.
     package func beginRevocationNotice(to nodes: [NodeID]) { notifying.withLock { $0.formUnion(nodes) } }
@@ -86,7 +91,7 @@ package final class PeerGate: Sendable {
             verifiedCertificates.add(leaf, intermediates: intermediates, of: node)
         } catch {
             guard case .revoked = error else { throw error }
-            if isDialed, let identity = try? SPIFFEID(of: leaf) {
+            if isDialed, let identity = try? SPIFFEID(of: leaf), identity.federation == federation {
                 let node = NodeID(site: identity.site, node: identity.node)
                 if notifying.withLock({ $0.contains(node) }) { return node }
             }

@@ -15,6 +15,9 @@ extension Revocation {
             reason: Self.departureReason)
     }
 
+    /// Whether it is about this node or its whole site, given that both are of one federation.
+    package func names(_ other: NodeID) -> Bool { site == other.site && (node == nil || node == other.node) }
+
     /// How long a revocation must be kept, given the end of the last certificate that it covers.
     package static func expiry(ofCertificatesUntil notAfter: Int64, now: Int64) -> Int64 {
         let latest = min(notAfter, now + Int64(Issuer.maximumValidSeconds))
@@ -27,7 +30,7 @@ extension [Revocation] {
     package func includes(_ node: NodeID) -> Bool {
         // Another federation's nodes are governed by its own operator.
         guard node.federation == nil else { return false }
-        return contains { $0.site == node.site && ($0.node == nil || $0.node == node.node) }
+        return contains { $0.names(node) }
     }
 }
 

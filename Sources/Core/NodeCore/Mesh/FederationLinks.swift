@@ -3,14 +3,13 @@ import Base
 import CLinux
 import Configuration
 import Gossip
-import Membership
 import OperatingSystem
 import Routing
 import Selection
 import Transport
 import Trust
 
-/// Maintains the links with other federations: polls their gateways for their offers, and reloads their roots when the files change.
+/// Maintains the links with other federations: polls their gateways for their offers, exchanges revocations, and reloads their roots when the files change.
 actor FederationLinks {
     nonisolated let loop: Loop
     nonisolated var unownedExecutor: UnownedSerialExecutor { loop.asUnownedSerialExecutor() }
@@ -43,7 +42,7 @@ actor FederationLinks {
     }
 
     private var states: [State]
-    private let trust: MeshTrust
+    private let revocations: LinkedRevocations
     private let links: MeshLinks
     private let mesh: MeshShell
     private let board: LinkBoard
@@ -61,11 +60,12 @@ actor FederationLinks {
     private static let maxRootsBytes = 1 << 20
 
     init(
-        _ configured: [LinkConfiguration], trust: MeshTrust, links: MeshLinks, mesh: MeshShell, board: LinkBoard,
+        _ configured: [LinkConfiguration], revocations: LinkedRevocations, links: MeshLinks, mesh: MeshShell,
+        board: LinkBoard,
         log: Logger, loop: Loop
     ) {
         states = configured.map { State(configured: $0) }
-        self.trust = trust
+        self.revocations = revocations
         self.links = links
         self.mesh = mesh
         self.board = board
@@ -81,7 +81,7 @@ actor FederationLinks {
         guard !states.isEmpty else { return }
         for tick in 0... {
             let isEarly = !tick.isMultiple(of: Self.ticksPerPoll)
-            if !isEarly { readRoots() }
+            if !isEarly { await readRoots() }
             // Poll each federation separately, so that slow gateways of one do not bring down the link with another.
             for (index, state) in states.enumerated() where !state.configured.gateways.isEmpty && !state.isPolling {
                 let isAwaited = board.takePollRequest(for: state.configured.link.federation)
@@ -90,23 +90,25 @@ actor FederationLinks {
                 states[index].isPolling = true
                 Task(executorPreference: loop) { await self.pollAndPublish(index) }
             }
-            if !isEarly { await publishNodes() }
+            if !isEarly {
+                await revocations.exchangeWithNextNodes()
+                await publishNodes()
+            }
             await alarm.sleep(nanoseconds: Self.tickNanoseconds)
         }
     }
 
     /// Reloads changed root files. When another federation changes its roots, this site's operator installs the new ones.
-    private func readRoots() {
-        var changed = false
+    private func readRoots() async {
         for index in states.indices {
             let file = states[index].configured.caFile
             do throws(TrustError) {
                 let bytes = try PublicFile.read(file, maximumBytes: Self.maxRootsBytes)
                 guard bytes.isEmpty || bytes != states[index].roots else { continue }
-                _ = try Certificate.load(pemFile: file)
+                let roots = try Certificate.load(pemFile: file)
+                await revocations.link(states[index].configured, roots: roots)
                 states[index].roots = bytes
                 states[index].problem = nil
-                changed = true
             } catch {
                 // Roots that were read earlier stay in use.
                 if states[index].roots.isEmpty {
@@ -118,13 +120,6 @@ actor FederationLinks {
                 )
             }
         }
-        guard changed else { return }
-        var bundles: [String: TrustBundle] = [:]
-        for state in states where !state.roots.isEmpty {
-            guard let roots = try? Certificate.load(pemFile: state.configured.caFile) else { continue }
-            bundles[state.configured.link.federation] = TrustBundle(serial: 0, roots: roots)
-        }
-        trust.gate.link(bundles)
     }
 
     private func pollAndPublish(_ index: Int) async {
@@ -151,7 +146,7 @@ actor FederationLinks {
                 states[index].problem = nil
                 states[index].lastContactAt = mesh_monotonic_ns()
                 states[index].nodes = configured.link.taken(list, now: mesh_monotonic_ns())
-                return
+                return await revocations.addNodes(at: list.nodes.map(\.mesh), of: federation)
             } catch {
                 states[index].upstream = nil
                 firstProblem = firstProblem ?? Self.problem(error, at: address)

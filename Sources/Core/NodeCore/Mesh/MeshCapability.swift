@@ -3,6 +3,7 @@ import APITypes
 import Base
 import Configuration
 import Gossip
+import Membership
 import OperatingSystem
 import Routing
 import Transport
@@ -10,9 +11,13 @@ import Transport
 /// Keeps the node connected: to the nodes of its federation, to its relays, and to linked federations.
 package struct MeshCapability: Capability {
     package let node: NodeContext
+    private let revocations: LinkedRevocations
 
     package init(node: NodeContext) {
         self.node = node
+        revocations = LinkedRevocations(
+            gate: node.trust.gate, links: node.links, workers: node.environment.workers,
+            stateDirectory: node.environment.configuration.stateDirectory, log: node.environment.log)
     }
 
     private var links: MeshLinks { node.links }
@@ -21,6 +26,7 @@ package struct MeshCapability: Capability {
         registry.metrics.append(addMetrics)
         registry.personalData.append(CachedBodies(cache: meshState.bodies))
         registry.peerRoutes.append(mesh.catalogRoute)
+        registry.peerRoutes.append(revocations.route)
         registry.healthReports.append { health in
             let gaps = mesh.catalogGaps.withLock { $0 }
             if gaps.beyondRecord > 0 { health.modelsBeyondRecord = gaps.beyondRecord }
@@ -36,7 +42,8 @@ package struct MeshCapability: Capability {
 
     package func start() {
         FederationLinks(
-            configuration.links, trust: node.trust, links: links, mesh: mesh, board: meshState.federationLinks, log: log,
+            configuration.links, revocations: revocations, links: links, mesh: mesh, board: meshState.federationLinks,
+            log: log,
             loop: workers[0].loop
         )
         .start()

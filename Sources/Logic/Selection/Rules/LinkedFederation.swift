@@ -3,7 +3,7 @@ import FoundationEssentials
 import Gossip
 
 /// This node's agreement with another federation: which of our models its users may use, and which of its models ours may use. The federations
-/// are never merged: no gossip and no operator statement crosses a link.
+/// are never merged: no gossip crosses a link, and of the operators' statements only revocations.
 public struct LinkedFederation: Sendable, Equatable {
     /// The federation's name, as in its nodes' certificates.
     public var federation: String
