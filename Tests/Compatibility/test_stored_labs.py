@@ -19,7 +19,7 @@ from testkit.processes import wait_for
 from testkit.rigs.lab import PORT, SECONDS
 from testkit.rigs.labs import SharingLab
 from testkit.rigs.sites import DAY, Clock
-from testkit.rigs.year import REACH, Year, advised, answers, call
+from testkit.rigs.year import REACH, Year, advised, answers, call, findings
 
 
 class StoredYear(Year):
@@ -85,6 +85,16 @@ def test_addresses_are_followed(year: StoredYear):
     year.switch_off(0, moving=[founder, member])
     wait_for("status names the command", lambda: advised(founder, REACH), SECONDS)
     year.await_federation(year.follow_advice)
+
+
+def test_week_long_certificates_are_replaced_at_once(year: StoredYear):
+    for lab in year.labs:
+        year.start(lab)
+    for lab in year.labs:
+        wait_for(f"{lab.name} renews", lambda lab=lab: call(lab, "/mesh/federation").json()["self"]["renewals"], SECONDS)
+    year.founder.stop()
+    year.set_days(26)
+    assert [finding for finding in findings(year.member) if finding["name"] == "certificate"] == []
 
 
 def test_a_member_leaves_for_its_own_federation(year: StoredYear):

@@ -43,6 +43,7 @@ package enum StatusCommand {
         out += findings.isEmpty ? "\(palette.paint("ok", .good))    nothing is wrong\n" : ""
         out += findings.prefix(maxRows).map { $0.text(palette) }.joined()
         if findings.count > maxRows { out += "      and \(findings.count - maxRows) more: --wide shows them all\n" }
+        out += Finding.soleAuthority(in: mesh)?.text(palette) ?? ""
         let announced = mesh.sites.flatMap { site in
             site.nodes.compactMap { node in node.maintenance.map { "      \(site.site)/\(node.node): \($0)\n" } }
         }

@@ -42,8 +42,6 @@ struct FederationFiles {
         }
     }
 
-    /// Lifetime of the node certificates of an `up` run, in seconds. It is restarted more often than that.
-    private static let certificateSeconds = 7 * 86_400
     private static let authorityDays = 365
 
     let topology: Topology
@@ -109,7 +107,7 @@ struct FederationFiles {
         let certificate = try authority.issue(
             id: try SPIFFEID(federation: federation, site: node.id.site, node: node.id.node), key: key,
             dnsNames: ["localhost"],
-            addresses: ["127.0.0.1"], validSeconds: certificateSeconds)
+            addresses: ["127.0.0.1"], validSeconds: Issuer.validSeconds)
         try key.write(pemFile: node.directory + "/node.key")
         try certificate.write(pemFile: node.directory + "/node.pem", issuers: authority.issuer.chain)
         // Each node has its own copy, which it rewrites when the roots change.

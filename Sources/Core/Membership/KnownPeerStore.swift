@@ -53,8 +53,8 @@ package actor KnownPeerStore {
     ]
     /// Maximum number of nodes stored; the least recently seen are deleted.
     package static let maxNodes = 1024
-    /// A node that has not been seen for this long is deleted.
-    package static let keptSeconds: Int64 = 30 * 86_400
+    /// A node that has not been seen for this long is deleted. Until then its certificate is valid, or can be renewed.
+    package static let keptSeconds: Int64 = 60 * 86_400
 
     /// The state of a former member. Its row does not age, because its address may still be among the seeds.
     package static let goneState = "gone"

@@ -56,8 +56,33 @@ def patient_status(site: Site, model: str) -> int:
     return wait_for(f"a final answer for {model}", final, SECONDS).status_code
 
 
-def test_a_federation_that_was_off_for_ten_days_comes_back(home: Site, member: Site):
-    holiday(10, home, member)
+def test_members_outlast_their_only_authority_for_26_days(tmp_path: pathlib.Path, server: str, home: Site, member: Site):
+    assert "registration authority" not in home.ask("status"), "no other node depends on it yet"
+    with Site(tmp_path, "third", server, home) as third:
+        member.start().await_model("m@home")
+        third.start().await_model("m@member")
+        notice = "home/n1 is the only registration authority: the federation lasts 26 days without it"
+        for site in (home, member):
+            status = " ".join(site.ask("status").split())
+            assert notice in status and "add a second one" in status
+            doctor = run("doctor", "--config", site.configuration, environment=site.clock.environment, seconds=SECONDS)
+            assert f"ok renewal {notice}" in " ".join(doctor.stdout.split())
+
+        # The worst moment for the authority to go away is four days after a renewal, just before the next.
+        for site in (home, member, third):
+            site.clock.set(4 * DAY)
+        for site in (member, third):
+            site.await_log("certificate renewed")
+        home.stop()
+        member.stop()
+        for site in (member, third):
+            site.clock.set((4 + 4 + 25) * DAY)
+        member.start().await_model("m@third")
+        third.await_model("m@member")
+
+
+def test_a_federation_that_was_off_for_a_month_comes_back(home: Site, member: Site):
+    holiday(33, home, member)
     doctor = run("doctor", "--config", member.configuration, environment=member.clock.environment, seconds=SECONDS)
     assert "run meshnode serve" in doctor.stdout
     assert patient_status(member.start(), "m") == 200
@@ -69,7 +94,7 @@ def test_a_federation_that_was_off_for_ten_days_comes_back(home: Site, member: S
 def test_a_node_that_was_revoked_while_off_is_refused(home: Site, member: Site):
     home.ask("federation", "revoke", "member/n1", "--reason", "stolen")
     before = (member.folder / "node.pem").read_text()
-    holiday(30, home, member)
+    holiday(53, home, member)
     assert "stolen" in home.start().ask("federation", "members")
     member.start().await_log("stolen")
     # As if release 0.1.0 had made the revocation, which would have expired by now.
@@ -89,10 +114,10 @@ def test_an_authority_renews_nobody_before_it_has_heard_a_peer(tmp_path: pathlib
         second.configuration.write_text(second.configuration.read_text().replace("trust: {", issuer))
         second.start()
         wait_for("home knows it", lambda: "second/n1" in (home.folder / "state/authorities").read_text(), SECONDS)
-        holiday(10, home, member)
+        holiday(33, home, member)
         second.ask("federation", "revoke", "member/n1", "--reason", "stolen")
         second.kill()
-        second.clock.set(10 * DAY)
+        second.clock.set(33 * DAY)
         home.start()
         member.start().await_log("has not learned what second/n1 may have revoked")
         second.start()
@@ -101,7 +126,7 @@ def test_an_authority_renews_nobody_before_it_has_heard_a_peer(tmp_path: pathlib
 
 
 def test_past_the_limit_the_command_in_the_log_helps(home: Site, member: Site):
-    holiday(40, home, member)
+    holiday(63, home, member)
     home.start()
     member.start().await_log("expired more than 30 days ago")
     assert f"meshnode federation join - --directory {member.folder}" in member.log.read_text()

@@ -90,14 +90,14 @@ def test_a_host_name_outlasts_both_addresses(labs: list[SharingLab], tmp_path: p
 @pytest.mark.long
 def test_a_founder_that_has_moved_finds_its_expired_members(labs: list[SharingLab], tmp_path: pathlib.Path) -> None:
     year = Year(labs, tmp_path)
-    year.switch_off(10, moving=[year.founder])
+    year.switch_off(33, moving=[year.founder])
     year.await_federation()
 
 
 @pytest.mark.long
 def test_an_expired_member_names_its_new_address(year: Year) -> None:
     founder, member = year.labs
-    year.switch_off(10, moving=year.labs)
+    year.switch_off(33, moving=year.labs)
     await_finding(member, "is not renewed")
     assert run_as_printed(founder, await_advice(member, REACH)).returncode == 0
     year.await_federation()
@@ -131,9 +131,9 @@ def test_two_sites_share_a_machine_with_a_public_address(labs: list[SharingLab])
     wait_for("nothing is wrong", lambda: findings(first) == findings(second) == [], SECONDS)
 
 
-def test_after_forty_days_both_sides_name_the_way_back(year: Year) -> None:
+def test_after_two_months_both_sides_name_the_way_back(year: Year) -> None:
     founder, member = year.labs
-    year.switch_off(40, moving=[])
+    year.switch_off(63, moving=[])
     invite, join = await_advice(founder, INVITE), await_advice(member, JOIN)
     assert len(findings(founder)) == len(findings(member)) == 1
     other_invitation = run_as_printed(founder, invite).stdout

@@ -50,7 +50,7 @@ def test_what_time_has_caused(year: Year) -> None:
     # The member fails to renew, and would try again only after a long pause.
     founder.stop()
     for clock in year.clocks.values():
-        clock.set(5 * DAY + 3600)
+        clock.set(28 * DAY + 3600)
     wait_for("a renewal fails", lambda: call(member, "/mesh/federation").json()["self"]["failedRenewals"], SECONDS)
     year.start(founder)
     follow(member, "meshnode federation renew")

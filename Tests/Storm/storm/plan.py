@@ -30,7 +30,7 @@ OPENING_SECONDS = 8
 MEAN_GAP_SECONDS = 3
 #: Each wave spares the nodes and servers of other sites, which must then keep serving.
 WAVE_SECONDS = 60
-#: Certificates last seven days. With this gap, nodes have time to renew them between two jumps.
+#: Certificates are renewed within four days. With this gap, nodes have time to renew them between two jumps.
 DAYS_PASS_GAP_SECONDS = 60
 
 

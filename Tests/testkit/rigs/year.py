@@ -120,7 +120,7 @@ class Year:
         backup = self.folder / "backup"
         member.run("backup", backup)
         for _ in range(2):
-            self.set_days(self.days + 4)
+            self.set_days(self.days + 16)
             for lab in self.labs:
                 wait_for(f"{lab.name} renews", lambda lab=lab: lab.run("federation", "renew"), SECONDS)
         self.await_federation()
@@ -155,14 +155,14 @@ class Year:
         """One random event, and the way back."""
         lab, member = chance.choice(self.labs), chance.choice(self.members)
         moving = [each for each in self.labs if chance.random() < 0.4]
-        days = chance.choice([0, 10, 40])
+        days = chance.choice([0, 33, 63])
         events = {
             f"{lab.name} gets a new address": lambda: self.move(lab),
             f"{days} days off, and new addresses for {[each.name for each in moving]}": lambda: self.switch_off(
                 days, moving
             ),
             f"{lab.name} boots with next year's date": lambda: self.boot_with_wrong_clock(lab, 365),
-            f"the clock of {lab.name} leaps": lambda: self.leap(lab, 45),
+            f"the clock of {lab.name} leaps": lambda: self.leap(lab, 68),
             f"{member.name} is restored from an old backup": lambda: self.restore_old_backup(member),
         }
         name = chance.choice(list(events))

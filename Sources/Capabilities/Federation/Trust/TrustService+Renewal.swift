@@ -58,6 +58,10 @@ extension TrustService {
         if renewal.nextAttemptAt == nil {
             renewal.nextAttemptAt = RenewalSchedule(trust.current.certificate).firstTry(spread: randomFraction())
         }
+        if !renewal.hasAskedForLongerLife, canGetLongerLife {
+            renewal.hasAskedForLongerLife = true
+            renewal.nextAttemptAt = wallSeconds
+        }
         // A new bundle may require all certificates that are too old, or under another root, to be renewed now.
         let serial = ledger.bundle.serial
         guard serial != renewal.plannedForBundle else { return }
@@ -65,6 +69,16 @@ extension TrustService {
         guard isOutdated else { return }
         renewal.nextAttemptAt = min(
             renewal.nextAttemptAt ?? .infinity, wallSeconds + Self.rolloverSpreadSeconds * randomFraction())
+    }
+
+    /// After an upgrade, the node should not wait for its next renewal to outlast a holiday.
+    private var canGetLongerLife: Bool {
+        let schedule = RenewalSchedule(trust.current.certificate)
+        guard schedule.hasFormerLifetime else { return false }
+        guard issuer == nil else { return true }
+        // An authority's own certificate shows which lifetime it gives.
+        let formerEnd = UInt64(clamping: PeerGate.now + 2 * RenewalSchedule.formerLifetimeSeconds)
+        return liveAuthorities.contains { $0.identity?.certificateExpires ?? 0 > formerEnd }
     }
 
     /// Whether the current bundle requires a newer certificate than ours.
@@ -310,6 +324,7 @@ struct RenewalState {
     /// Failed attempts since the certificate was issued.
     var failures = 0
     var renewals = 0
+    var hasAskedForLongerLife = false
     /// The serial of the last bundle whose renewal request was scheduled.
     var plannedForBundle: UInt64 = 0
 }

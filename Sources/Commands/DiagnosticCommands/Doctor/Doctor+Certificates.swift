@@ -4,6 +4,7 @@ import Base
 import Configuration
 import Federation
 import Findings
+import Gossip
 import Membership
 import NodeCore
 import OperatingSystem
@@ -40,10 +41,20 @@ extension Doctor {
             add([Self.checkAge(of: trust.current.certificate, now: PeerGate.now, files.certificateFile)])
         }
         for root in trust.ledger.bundle.roots { add([Self.checkExpiry(ofRoot: root, now: PeerGate.now, files.caFile)]) }
+        if let sole = soleAuthority(trust) { add([.soleAuthority(sole)]) }
         return trust
     }
 
-    /// Checks a mesh certificate's age. It is renewed automatically halfway through its lifetime, so an older one indicates a problem.
+    /// The only registration authority that this node knows of, if another node depends on it.
+    private func soleAuthority(_ trust: MeshTrust) -> String? {
+        let others = KnownAuthorities(directory: configuration.stateDirectory).names
+        guard configuration.trust.issuer != nil else { return others.count == 1 ? others.first : nil }
+        let hasOtherSites = trust.ledger.memberSites(now: PeerGate.now).contains { $0 != configuration.site }
+        let hasOtherNodes = trust.ledger.admission(of: configuration.site)?.nodes ?? 1 > 1
+        return others.isEmpty && (hasOtherSites || hasOtherNodes) ? "\(trust.me)" : nil
+    }
+
+    /// Checks a mesh certificate's age. It is renewed automatically in the first half of its lifetime, so an older one indicates a problem.
     static func checkAge(of certificate: Certificate, now: Int64, _ path: String) -> Finding {
         let lifetime = max(1, certificate.notAfter - certificate.notBefore)
         let usedPercent = Int(max(0, now - certificate.notBefore) * 100 / lifetime)
@@ -53,7 +64,7 @@ extension Doctor {
         case ..<55: return .ok("certificate", summary)
         case ..<80:
             return .warn(
-                "certificate", summary, "it should have renewed itself halfway through its lifetime: see the node's log")
+                "certificate", summary, "it should have renewed itself by now: see the node's log")
         default:
             return .fail(
                 "certificate", summary, "renew it now: meshnode federation renew (see the node's log for why it did not)")

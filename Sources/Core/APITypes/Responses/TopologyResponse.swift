@@ -28,6 +28,8 @@ package struct TopologyResponse: Codable, Sendable {
         package var version: String?
         var heardSecondsAgo: Double?
         @Time package var certificateExpires: String?
+        /// Left out unless the node is a registration authority.
+        @Omitted package var issues: Bool?
     }
 
     /// A model at a site, however many of its nodes have it: its best state, and the total load of the nodes in that state.
@@ -125,7 +127,7 @@ extension TopologyResponse.Node {
             maintenance: identity?.maintenance.map(AnnouncedMaintenance.init), generation: node.generation,
             api: identity?.api, mesh: identity?.mesh, via: identity?.via?.map(\.description), version: identity?.software,
             heardSecondsAgo: isSelf ? 0 : node.lastContactAt.ageSeconds(now: now),
-            certificateExpires: identity.map { Timestamp.text(seconds: $0.certificateExpires) })
+            certificateExpires: identity.map { Timestamp.text(seconds: $0.certificateExpires) }, issues: identity?.issues)
     }
 }
 

@@ -10,7 +10,7 @@ public struct Issuer: Sendable {
     let key: PrivateKey
 
     /// Default and maximum lifetime of a node certificate.
-    public static let validSeconds = 7 * 86_400
+    public static let validSeconds = 30 * 86_400
     public static let maximumValidSeconds = 3650 * 86_400
     /// How far a new certificate is backdated, to allow for clock skew.
     public static let backdatingSeconds: Int64 = 300

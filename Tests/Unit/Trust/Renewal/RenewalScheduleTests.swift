@@ -14,11 +14,20 @@ import Testing
         #expect(week.urgency(now: now) == urgency)
     }
 
+    @Test func aCertificateIsRenewedLongBeforeItsEnd() {
+        let month = RenewalSchedule(issuedAt: 0, endsAt: Int64(Issuer.validSeconds))
+        #expect(Double(month.endsAt) - month.firstTry(spread: 1) >= 26 * 86_400)
+        #expect(month.urgency(now: 3 * 86_400) == .none && month.urgency(now: 4 * 86_400) == .due)
+        #expect(week.hasFormerLifetime && !month.hasFormerLifetime)
+        // Another issuer's longer certificate is not traded for a shorter one.
+        #expect(RenewalSchedule(issuedAt: 0, endsAt: 360 * 86_400).firstTry(spread: 0) == 180 * 86_400)
+    }
+
     /// Nodes certified at the same time renew at different times, and never before half of the lifetime.
     @Test func theFirstTryIsSpread() {
         let tries = [-1, 0, 0.25, 0.5, 1, 2].map { week.firstTry(spread: $0) - Double(week.issuedAt) }
         #expect(tries == tries.sorted())
-        #expect(tries.first == 302_400 && tries.last == 604_800 * 0.55)
+        #expect(tries.first == 302_400 && tries.last == 332_640)
         #expect(Set(tries).count == 4)
     }
 
