@@ -194,7 +194,8 @@ def joined(node: Restored, site: str, folder: pathlib.Path, **invited: object) -
     api = f"127.0.0.1:{free_port()}"
     invitation = node.post("/mesh/federation/invites", "olga", {"site": site, **invited}).raise_for_status().json()
     node.run("federation", "join", invitation["token"], "--node", "new", "--directory", folder, "--listen-api", api,
-             "--listen-mesh", f"127.0.0.1:{free_port()}", "--server", f"http://127.0.0.1:{node.server.port}/v1")
+             "--listen-mesh", f"127.0.0.1:{free_port()}", "--server", f"http://127.0.0.1:{node.server.port}/v1",
+             "--offer-models")
     headers = {"Authorization": f"Bearer {(folder / 'operator.token').read_text().strip()}"}
     with (serving(folder / "node.json5", node.environment),
           httpx.Client(base_url=f"http://{api}", headers=headers, timeout=SECONDS) as client):

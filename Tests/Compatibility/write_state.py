@@ -182,7 +182,7 @@ def found(addresses: dict[str, str], issuer: IssuerStub) -> Node:
 
 def join(node: Node, site: str, name: str, server: str, *invitation: str) -> pathlib.Path:
     token = node.command("olga", "federation", "invite", site, *invitation)
-    command("federation", "join", token, "--node", name, "--directory", site,
+    command("federation", "join", token, "--offer-models", "--node", name, "--directory", site,
             "--listen-api", f"127.0.0.1:{free_port()}", "--server", f"http://{server}/v1",
             "--listen-mesh", MESH_ADDRESSES.get(site, f"127.0.0.1:{free_port()}"))
     return pathlib.Path(site)

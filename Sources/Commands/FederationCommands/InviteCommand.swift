@@ -71,7 +71,7 @@ package enum InviteCommand {
         }
         let conditional = restricted.isEmpty ? "" : "; if their access rules allow it, also \(names(restricted))"
         return "its users will be able to use \(open.isEmpty ? "no model" : names(open))\(conditional). "
-            + #"Every model is offered, a later one too, unless its entry has policy: "local""#
+            + "The setting offerModels of each node decides that, also for later models"
     }
 
     private static func names(_ models: [String]) -> String {

@@ -72,7 +72,8 @@ package enum JoinCommand {
         try NodeSetup(
             folder: folder, response: response,
             addresses: try NodeAddresses(invocation, local: outcome.localAddress),
-            detected: detected, relays: invocation.list(.carrier) ?? [], proxy: proxy
+            detected: detected, relays: invocation.list(.carrier) ?? [], proxy: proxy,
+            offersModels: invocation.flag(.offerModels)
         ).finish(invocation)
     }
 
@@ -170,7 +171,7 @@ package enum JoinCommand {
             addresses: try NodeAddresses(invocation, local: NodeAddresses.outboundAddress),
             detected: try DetectedServices.probeMachine(servers: invocation.list(.server)),
             relays: invocation.list(.carrier) ?? [],
-            proxy: ProxyConfiguration.fromEnvironment()
+            proxy: ProxyConfiguration.fromEnvironment(), offersModels: invocation.flag(.offerModels)
         ).finish(invocation)
     }
 

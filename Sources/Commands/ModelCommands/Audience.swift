@@ -1,4 +1,5 @@
 import AccessSettings
+import BackendsSettings
 import Base
 import ClientCommands
 import CommandLine
@@ -16,11 +17,24 @@ struct Audience {
     let scope: Scope
     /// Empty if everybody within the scope may.
     private let users: [String]
+    /// Nil if the entry follows the node's `offerModels`.
+    private let policy: ModelConfiguration.Policy?
 
     /// Reads `--offer` and `--user`.
-    init(_ change: NodeFileChange, default fallback: Scope) throws(CommandFailure) {
+    ///
+    /// - Parameter widest: the scope without these options, at a node that offers its models.
+    init(_ change: NodeFileChange, default widest: Scope) throws(CommandFailure) {
         let named = change.invocation.list(AddOptions.user) ?? []
-        scope = change.invocation.text(AddOptions.offer).flatMap(Scope.init) ?? (named.isEmpty ? fallback : .me)
+        let given = change.invocation.text(AddOptions.offer).flatMap(Scope.init)
+        let ofNode: Scope = change.configuration.offersModels ? .federation : .site
+        let wanted = given ?? (named.isEmpty ? widest : .me)
+        if wanted == .federation, given == nil || ofNode == .federation {
+            scope = ofNode
+            policy = nil
+        } else {
+            scope = wanted
+            policy = wanted == .federation ? .federation : .local
+        }
         let isLimited = scope == .me || !named.isEmpty
         users = isLimited ? ([Self.operatorName(change)].compactMap(\.self) + named).uniqued : []
         guard isLimited, users.isEmpty else { return }
@@ -43,8 +57,8 @@ struct Audience {
 
     /// Its part of an entry.
     var settings: [Setting] {
-        let policy = scope == .federation ? [] : [Setting("policy", "local")]
-        return policy + (users.isEmpty ? [] : [Setting("access", ["users": .texts(users)])])
+        let own = policy.map { [Setting("policy", .text($0.rawValue))] } ?? []
+        return own + (users.isEmpty ? [] : [Setting("access", ["users": .texts(users)])])
     }
 
     var summary: String {

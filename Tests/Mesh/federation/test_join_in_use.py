@@ -82,6 +82,10 @@ def test_all_is_kept_under_a_new_site_name(lab):
 @pytest.mark.parametrize("is_offered", [False, True])
 def test_models_are_offered_only_when_told(lab, is_offered):
     key = share(lab)
+    # As release 0.5 leaves the file of a node that has left a federation.
+    settings = lab.workstation.shared / "node.json5"
+    former = settings.read_text().replace("offerModels: true,", "")
+    settings.write_text(former.replace("discover:", 'policy: "federation", discover:'))
     join(lab, *["--offer-models"] * is_offered)
     restart(lab)
     lab.ollama.cards.append({"id": "later"})

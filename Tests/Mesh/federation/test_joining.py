@@ -86,6 +86,27 @@ def test_a_fourth_site_answers_a_user_at_the_first(federation, site, tmp_path):
     assert f"{site}/n1" in [entry["subject"] for entry in audited(federation, "join")]
 
 
+def test_later_models_follow_the_choice_of_the_join(federation, site, tmp_path):
+    alpha, file = federation.node("alpha"), tmp_path / site / "node.json5"
+    with contextlib.ExitStack() as running:
+        found, added, offered, kept = (f"{name}-{site}" for name in ("found", "added", "offered", "kept"))
+        servers = {name: running.enter_context(inference(tmp_path, name)) for name in (found, added, offered, kept)}
+        joined(federation, site, tmp_path, server=servers[found], offers=False)
+        for name, options in {added: [], offered: ["--offer", "federation"], kept: ["--offer", "site"]}.items():
+            result = run("add", servers[name], "--config", file, *options)
+            assert result.returncode == 0, result
+        api, operator, _ = running.enter_context(served(tmp_path / site))
+
+        def usable() -> set[str]:
+            return {name for name in servers if federation.chat(alpha, name).is_success}
+
+        wait_for("all models run", lambda: all(federation.states(alpha, name) == {site: "running"} for name in servers), 30)
+        assert usable() == {offered}
+        file.write_text(file.read_text().replace("offerModels: false", "offerModels: true"))
+        assert run("reload", "--node", api, token=operator).returncode == 0
+        wait_for("the choice is followed", lambda: usable() == {found, added, offered}, 30)
+
+
 def test_what_join_leaves_behind(federation, site, tmp_path):
     token = invite(federation, site)
     joined(federation, site, tmp_path, token=token)

@@ -80,7 +80,7 @@ def test_leave_reverses_join_and_keeps_what_came_since(labs):
 def test_a_model_that_was_made_private_since_stays_so(labs):
     host, guest, _ = labs
     guest.join(host, "--offer-models")
-    guest.settings.write_text(guest.settings.read_text().replace("discover:", 'policy: "local", discover:'))
+    guest.settings.write_text(guest.settings.read_text().replace("offerModels: true", "offerModels: false"))
     guest.run("federation", "leave")
     assert "able to use no model" in guest.attempt("federation", "invite", "curie").stderr
 

@@ -48,12 +48,12 @@ def invite(mesh: Mesh, site: str, *options: object, node=None, token: str | None
 
 
 def join(token: object, folder: pathlib.Path, *options: object, node: str = "n1", server: str | None = None,
-         ports: tuple[int, int] | None = None) -> subprocess.CompletedProcess:
+         ports: tuple[int, int] | None = None, offers: bool = True) -> subprocess.CompletedProcess:
     """Runs `meshnode federation join -` in a folder of its own. Nothing on this machine is found by chance."""
     api, port = ports or (free_port(), free_port())
     folder.mkdir(parents=True, exist_ok=True)
     return ended(subprocess.run(
-        [PROGRAM, "federation", "join", "-", "--node", node, "--listen-api", f"127.0.0.1:{api}",
+        [PROGRAM, "federation", "join", "-", *["--offer-models"] * offers, "--node", node, "--listen-api", f"127.0.0.1:{api}",
          "--listen-mesh", f"127.0.0.1:{port}", "--server", server or f"http://127.0.0.1:{free_port()}", *map(str, options)],
         input=str(token), capture_output=True, text=True, timeout=COMMAND_SECONDS, cwd=folder))
 

@@ -79,7 +79,7 @@ class Site:
 
     def join(self, founder: "Site", *invitation: str) -> None:
         token = founder.ask("federation", "invite", self.name, *invitation).strip()
-        self.run("federation", "join", token, "--directory", self.folder, *self.options)
+        self.run("federation", "join", token, "--offer-models", "--directory", self.folder, *self.options)
 
     def configure(self, **fields: object) -> None:
         """Adds fields to the configuration."""

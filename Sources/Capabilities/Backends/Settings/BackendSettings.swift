@@ -7,6 +7,8 @@ package struct BackendSettings: CapabilitySettings {
     /// Required by models with the backend `globusCompute`.
     var globusCompute: GlobusComputeConfiguration?
     var sharedJobs: [SharedJobSettings] = []
+    /// Whether other sites may use the models that have no `policy` of their own.
+    var offersModels = true
     var models: [ModelConfiguration] = []
 
     package init() {}
@@ -15,7 +17,8 @@ package struct BackendSettings: CapabilitySettings {
         table.written(if: true).section("health", &health)
         table.section("globusCompute", &globusCompute)
         SharedJobSettings.visit(&sharedJobs, table)
-        ModelConfiguration.visit(&models, table)
+        table.written(if: !offersModels).boolean(NodeConfiguration.offerModelsKey, &offersModels)
+        ModelConfiguration.visit(&models, table, policy: offersModels ? .federation : .local)
         guard let fields = table.reading else { return }
         checkSharedJobs(fields)
         node.modelGroups.check(against: models.flatMap { [$0.id] + $0.aliases }, by: fields)
@@ -29,6 +32,7 @@ package struct BackendSettings: CapabilitySettings {
 
     package mutating func reload(from next: Self) {
         sharedJobs = next.sharedJobs
+        offersModels = next.offersModels
         models = Self.models(from: models, to: next.models)
     }
 
@@ -74,6 +78,10 @@ package struct BackendSettings: CapabilitySettings {
 }
 
 extension NodeConfiguration {
+    package static let offerModelsKey = "offerModels"
+
+    package var offersModels: Bool { capabilities[BackendSettings.self].offersModels }
+
     package var health: HealthConfiguration {
         get { capabilities[BackendSettings.self].health }
         set { capabilities[BackendSettings.self].health = newValue }

@@ -75,9 +75,10 @@ package struct ModelConfiguration: Equatable, Sendable {
     /// A model with the default of every other setting.
     package static func model(_ id: String, on backend: BackendConfiguration) -> Self { Self(id: id, backend: backend) }
 
-    package static func visit(_ models: inout [ModelConfiguration], _ table: SettingsTable) {
+    /// - Parameter policy: for the models that have none of their own.
+    package static func visit(_ models: inout [ModelConfiguration], _ table: SettingsTable, policy: Policy) {
         let names = UniqueNames()
-        let initial = Self(id: "", backend: .simulated(url: ""))
+        let initial = Self(id: "", backend: .simulated(url: ""), policy: policy)
         table.comment("What this node offers.").written(if: true)
             .objects("models", &models, initial: initial, atMost: NodeConfiguration.maxModels) { $0.visit($1, names) }
     }

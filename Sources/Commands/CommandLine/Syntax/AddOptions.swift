@@ -17,7 +17,7 @@ package enum AddOptions {
         name: "--replace", value: .flag, summary: "replace the entry that has this name")
     package static let offer = OptionSpecification(
         name: "--offer", value: .choice(["me", "site", "federation"]), placeholder: "WHOM",
-        summary: "who may use the model (default: me for a service with a key, otherwise federation)")
+        summary: "who may use the model (default: me for a service with a key, otherwise as offerModels says)")
     package static let user = OptionSpecification(
         name: "--user", value: .text, placeholder: "NAME", summary: "let only you and this person use the model; repeatable",
         isList: true)

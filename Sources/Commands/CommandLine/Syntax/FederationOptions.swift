@@ -59,7 +59,7 @@ extension OptionSpecification {
         summary: "the node's folder (default: the folder of meshnode share, or ./SITE)")
     package static let offerModels = OptionSpecification(
         name: "--offer-models", value: .flag,
-        summary: "for a node that already serves models: offer them to other sites' users")
+        summary: "offer this node's models, also later ones, to other sites' users")
     package static let vouchedDomain = OptionSpecification(
         name: "--domain", value: .text, placeholder: "DOMAIN",
         summary: "an identity provider domain whose users the site may vouch for; repeatable", isList: true)

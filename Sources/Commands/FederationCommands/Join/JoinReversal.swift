@@ -11,7 +11,7 @@ struct JoinReversal {
 
     /// - Returns: a line for each change.
     func apply(to editor: inout NodeFileEditor) throws(CommandFailure) -> [String] {
-        try [restoreMeshPort(&editor), restorePolicies(&editor)].compactMap(\.self)
+        try [restoreMeshPort(&editor), restoreOffer(&editor)].compactMap(\.self)
     }
 
     private func restoreMeshPort(_ editor: inout NodeFileEditor) throws(CommandFailure) -> String? {
@@ -30,6 +30,18 @@ struct JoinReversal {
         return "its mesh port is closed to other machines again"
     }
 
+    private static let offersAgain = "sites that it invites or links may use its models, as before the join"
+
+    private func restoreOffer(_ editor: inout NodeFileEditor) throws(CommandFailure) -> String? {
+        let key = NodeConfiguration.offerModelsKey
+        guard let joined = copy.after?[key]?.json else { return try restorePolicies(&editor) }
+        let offeredBefore = copy.before[key]?.json != "false"
+        guard editor[key]?.json == joined, member.offersModels != offeredBefore else { return nil }
+        try editor.set(key, to: "\(offeredBefore)")
+        return offeredBefore ? Self.offersAgain : "its models are for its own users only, as before the join"
+    }
+
+    /// A join with a release up to 0.5 has written its choice into each entry.
     private func restorePolicies(_ editor: inout NodeFileEditor) throws(CommandFailure) -> String? {
         let offeredBefore = Self.offeredEntries(of: copy.before["models"])
         // A join makes all entries local, or none.
@@ -39,12 +51,12 @@ struct JoinReversal {
         // An entry that was replaced since may be meant to be private.
         let joined = copy.after?["models"]?.children.map(\.json)
         var count = 0
-        try editor.set("policy", inEachOf: "models", to: #""federation""#) { entry in
+        try editor.set("policy", inEachOf: "models", to: "null") { entry in
             guard offeredBefore.contains(entry.modelEntryName), joined?.contains(entry.json) ?? true else { return false }
             count += 1
             return true
         }
-        return count == 0 ? nil : "sites that it invites or links may use its models, as before the join"
+        return count == 0 || !member.offersModels ? nil : Self.offersAgain
     }
 
     private static func offeredEntries(of models: JSON5Value?) -> Set<String> {

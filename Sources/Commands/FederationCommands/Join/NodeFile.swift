@@ -1,3 +1,4 @@
+import BackendsSettings
 import Base
 import ClientCommands
 import Configuration
@@ -18,6 +19,7 @@ struct NodeFile {
     var detected: DetectedServices
     /// SHA-256 of the operator's first token.
     var operatorDigest: String
+    var offersModels = true
     /// Whether this is the first node, which admits the others.
     var isAuthority = false
     /// Whether it is the node of `meshnode share`, which certifies its own API and follows its servers' lists.
@@ -120,8 +122,9 @@ struct NodeFile {
 
     private func renderModels(_ out: inout ConfigurationWriter) {
         out.line()
-        out.comment(
-            "What this site offers to the federation. policy: \"local\" keeps a model for requests that came to this node;")
+        out.comment("Whether users of the federation's other sites may use this node's models, also later ones.")
+        out.field(NodeConfiguration.offerModelsKey, .boolean(offersModels))
+        out.comment("A model's own policy, \"local\" or \"federation\", overrides that;")
         out.comment(
             "access: { … } says who may use it (see \(ManualPage.access)); slots bounds how many requests run at once.")
         out.comment("meshnode add writes an entry for a service, or for a model that runs as jobs (see \(ManualPage.add)).")

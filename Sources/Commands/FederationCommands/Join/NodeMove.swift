@@ -79,8 +79,17 @@ struct NodeMove {
             trust: folder.trustSettings(isAuthority: false), seeds: seeds
         )
         try editMeshAddress(&edit.editor, local: local)
-        if !invocation.flag(.offerModels) { try edit.editor.set("policy", inEachOf: "models", to: #""local""#) }
+        try editOffer(&edit.editor)
         return edit
+    }
+
+    /// What the node offered to its former federation is no consent for the new one.
+    private func editOffer(_ editor: inout NodeFileEditor) throws(CommandFailure) {
+        if editor[NodeConfiguration.offerModelsKey] == nil {
+            // Without the setting, this policy only spells out the default. The `leave` of earlier releases wrote it.
+            try editor.set("policy", inEachOf: "models", to: "null") { $0["policy"]?.text == "federation" }
+        }
+        try editor.set(NodeConfiguration.offerModelsKey, to: "\(invocation.flag(.offerModels))")
     }
 
     /// A mesh port on loopback moves to all addresses, so that the node still starts when its own address changes.
@@ -134,10 +143,12 @@ struct NodeMove {
     }
 
     private func text(_ next: NodeConfiguration, backup: String) -> String {
+        let offered = next.models.filter { $0.policy == .federation }.map(\.id)
+        let exceptions = offered.isEmpty ? "" : #", except those with policy: "federation" (\#(offered.listed))"#
         let offer =
-            next.models.contains { $0.policy == .federation }
+            next.offersModels
             ? "other sites' users may use its models"
-            : #"its models are for its own users only; to offer one, remove its policy: "local", and run meshnode reload"#
+            : "its models are for its own users only\(exceptions); offerModels in its settings changes that"
         return """
             joined \(next.federation) as \(next.site)/\(next.node); the node keeps its settings, users, keys, files, usage and audit log
               \(offer)

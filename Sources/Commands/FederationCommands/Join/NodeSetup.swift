@@ -17,6 +17,8 @@ struct NodeSetup {
     let detected: DetectedServices
     let relays: [String]
     let proxy: ProxyConfiguration?
+    /// A founder offers its models to the sites that it chooses to invite.
+    var offersModels = true
     var isAuthority = false
     /// Whether it is the node of `meshnode share`.
     var isShared = false
@@ -46,7 +48,7 @@ struct NodeSetup {
             let file = NodeFile(
                 federation: response.federation, site: response.site, node: response.node, addresses: addresses,
                 seeds: response.seeds, relays: relays, proxy: proxy, detected: detected, operatorDigest: digest,
-                isAuthority: isAuthority, isShared: isShared)
+                offersModels: offersModels, isAuthority: isAuthority, isShared: isShared)
             try SecretFile.write(folder.configurationFile, Array(file.render().utf8))
         }
         _ = try ConfigurationLoader.read(folder.configurationFile, validatingFiles: true)
@@ -104,6 +106,7 @@ struct NodeSetup {
             ])
         }
         if detected.globusClient != nil { table.add(["  found credentials for Globus", "see globusCompute in node.json5"]) }
+        if !offersModels { table.add(["  models", "for this site only; offerModels in node.json5 changes that"]) }
         table.add(["  mesh port", report.mesh])
         table.add(["  API", report.api])
         table.add(["  configuration", "\(report.configuration), checked"])
