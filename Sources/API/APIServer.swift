@@ -101,6 +101,7 @@ package final class APIServer: HTTPHandler {
         let operation = try enter(call, route, isForUsers: isForUsers)
         if let role = route.role { try await api.authorize(call, role, route.path) }
         if exchange.request.head.first(.contentEncoding) != nil { try refuseCompressed(exchange) }
+        if exchange.request.head.hasStrayMeshField { try checkMeshHeaders(exchange) }
         return operation
     }
 
@@ -169,6 +170,11 @@ package final class APIServer: HTTPHandler {
     private static func hasStraySlash(_ path: UnsafeRawBufferPointer) -> Bool {
         let slash = UInt8(ascii: "/")
         return path.last == slash || zip(path, path.dropFirst()).contains { $0 == slash && $1 == slash }
+    }
+
+    @inline(never)
+    private func checkMeshHeaders(_ exchange: HTTPExchange) throws(APIError) {
+        try MeshHeaders.check(exchange.request, forwarded: api.settings.forwardedHeaders)
     }
 
     @inline(never)

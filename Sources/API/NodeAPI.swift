@@ -25,6 +25,7 @@ package final class NodeAPI: Sendable {
         package var formerNames: [NodeID] = []
         /// The policy on where the data of this node's users may be sent.
         package var data: DataPolicy
+        package var forwardedHeaders = HeaderForwarding()
         /// Seconds since 1970.
         package let startedAt = wallSeconds()
 

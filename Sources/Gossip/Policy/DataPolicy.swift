@@ -166,6 +166,9 @@ public struct DataRestrictions: Sendable, Hashable {
 
     public var isEmpty: Bool { classes.isEmpty && sites == nil }
 
+    /// Whether a server may pass the data on to somebody else's service.
+    public var mayBePassedOn: Bool { sites == nil && paths?.contains(.peer) != false }
+
     mutating func add(_ dataClass: DataClass) {
         classes.append(dataClass.name)
         isCacheable = isCacheable && dataClass.isCacheable
@@ -182,7 +185,10 @@ public struct DataRestrictions: Sendable, Hashable {
     ///   - site: the variant's site.
     ///   - isAway: whether the data must leave its own site to reach the variant.
     public func refusal(by variant: Variant, at site: String, isRemote: Bool) -> DataRefusal? {
-        if let sites, !sites.contains(site) { return .residency(sites.sorted()) }
+        if let sites {
+            guard sites.contains(site) else { return .residency(sites.sorted()) }
+            guard let path = variant.path, path != .peer else { return .passedOn }
+        }
         guard let paths else { return nil }
         if let missing = classes.first(where: { !variant.dataClasses.contains($0) }) { return .classNotAccepted(missing) }
         guard let path = variant.path else { return .pathUnknown(classes) }
@@ -195,6 +201,8 @@ public struct DataRestrictions: Sendable, Hashable {
 public enum DataRefusal: Error, Sendable, Hashable, CustomStringConvertible {
     /// The entry site restricts the user's data to these sites.
     case residency([String])
+    /// The user's data is restricted to certain sites, and the model is not known to run at the site that offers it.
+    case passedOn
     /// The model does not accept this data class.
     case classNotAccepted(String)
     /// These data classes do not allow this path.
@@ -208,6 +216,7 @@ public enum DataRefusal: Error, Sendable, Hashable, CustomStringConvertible {
             sites.isEmpty
                 ? "this site does not allow this user's data at any site"
                 : "this site allows this user's data at \(sites.joined(separator: ", ")) only"
+        case .passedOn: "the model may run outside that site, as at a hosted service, and this user's data may not go there"
         case .classNotAccepted(let name): "the model does not accept data of the class \(name) there"
         case .path(let path, let classes):
             "a request there \(path.phrase), which the data class \(classes.joined(separator: ", ")) does not allow"

@@ -126,6 +126,7 @@ struct NodeParts {
         var settings = NodeAPI.Settings(
             federation: configuration.federation, software: Version.text, apiURL: ports.apiURL,
             bodyLimit: configuration.limits.bodyBytes, data: configuration.data)
+        settings.forwardedHeaders = configuration.routing.headers
         settings.formerNames = configuration.formerNames.map(\.id)
         settings.storesResponsesByDefault = configuration.responses.storeByDefault
         var replicas: Replicas?

@@ -49,8 +49,9 @@ enum RequestWriter {
         connection.field("Meshnode-User", request.user)
         PeerFields.write(request, queues: queues, to: connection)
         identity?.withUnsafeBytes { connection.field("Meshnode-Identity", $0) }
-        let classes = request.needs.data.classes
-        if !classes.isEmpty { connection.field("Meshnode-Data-Class", classes.joined(separator: ", ")) }
+        let data = request.needs.data
+        if !data.classes.isEmpty { connection.field("Meshnode-Data-Class", data.classes.joined(separator: ", ")) }
+        if data.sites != nil { connection.field("Meshnode-Stay", "1") }
     }
 
     /// Ends the head, and copies a small body behind it.

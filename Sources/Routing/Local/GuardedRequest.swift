@@ -56,12 +56,12 @@ private struct GuardedRequest {
 
     /// Keeps data that may not leave the site from a remote model. It asks now, because a model can be replaced between two polls.
     func checkLocation() async throws(RoutingFailure) {
-        guard let paths = request.needs.data.paths, !paths.contains(.peer) else { return }
+        guard !request.needs.data.mayBePassedOn else { return }
         let connection = connection(timeout: Self.locationTimeoutNanoseconds)
         switch model.variant.path == .peer ? .remote : try? await rules.location(of: model.upstreamModel, at: connection) {
         case .atServer: return
         case .unknown, nil:
-            let message = "the server of \(model.id) at site \(site) did not confirm that labelled data would stay there"
+            let message = "the server of \(model.id) at site \(site) did not confirm that your data would stay there"
             throw RoutingFailure(.unreachable, status: 502, message)
         case .remote:
             let message =

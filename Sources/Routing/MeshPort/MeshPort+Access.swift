@@ -18,9 +18,11 @@ extension MeshPort {
     /// Verifies the user and applies this node's own access and data policies, whatever the entry node allowed.
     ///
     /// - Parameter link: the link with the peer's federation, if that is another one. Its rule applies in addition to the model's.
+    /// - Parameter mustStay: see `PeerFields.mustStay`.
     @inline(never)
     func admit(
-        _ exchange: HTTPExchange, to model: LocalModel, from peer: NodeID, link: LinkedFederation? = nil
+        _ exchange: HTTPExchange, to model: LocalModel, from peer: NodeID, link: LinkedFederation? = nil,
+        mustStay: Bool = false
     ) async -> Admission {
         let served = model.served
         let nowSeconds = wallSeconds()
@@ -42,7 +44,7 @@ extension MeshPort {
             await forbid(exchange, .forbidden, "\(model.id) is not available to you: \(refusal)")
             return .rejected
         }
-        if let refusal = dataRefusal(exchange, served, from: peer) {
+        if let refusal = dataRefusal(exchange, served, from: peer, mustStay: mustStay) {
             refusals(peer, "data for the model \(model.id): \(refusal)")
             await forbid(exchange, .dataPolicy, "\(model.id) at site \(state.me.site): \(refusal)")
             return .rejected
@@ -79,20 +81,26 @@ extension MeshPort {
         return try identities.verify(token, from: peer, nowSeconds: nowSeconds)
     }
 
-    /// Applies this site's policy to the data classes that the entry node reports.
-    private func dataRefusal(_ exchange: HTTPExchange, _ served: ServedVariant, from peer: NodeID) -> DataRefusal? {
-        guard exchange.request.head.first(named: "meshnode-data-class", in: exchange.headBytes) != nil else { return nil }
-        return forwardedRestrictions(exchange).refusal(
+    /// Applies this site's policy to the restrictions that the entry node reports. That node may have an old catalog.
+    private func dataRefusal(_ exchange: HTTPExchange, _ served: ServedVariant, from peer: NodeID, mustStay: Bool)
+        -> DataRefusal?
+    {
+        guard mustStay || exchange.request.head.first(named: "meshnode-data-class", in: exchange.headBytes) != nil else {
+            return nil
+        }
+        return forwardedRestrictions(exchange, mustStay: mustStay).refusal(
             by: served.variant, at: state.me.site, isRemote: peer.siteName != state.me.site)
     }
 
-    func forwardedRestrictions(_ exchange: HTTPExchange) -> DataRestrictions {
+    func forwardedRestrictions(_ exchange: HTTPExchange, mustStay: Bool = false) -> DataRestrictions {
         // Read all headers with this name, so that none is overlooked.
         let classes = exchange.texts(named: "meshnode-data-class").flatMap(dataClassNames)
-        return data.demands(forwarded: Array(classes.prefix(DataClass.allowed + 1)))
+        var restrictions = data.demands(forwarded: Array(classes.prefix(DataClass.allowed + 1)))
+        if mustStay { restrictions.restrictSites(at: [state.me.site]) }
+        return restrictions
     }
 
-    private func forbid(_ exchange: HTTPExchange, _ kind: RoutingFailure.Kind, _ message: String) async {
+    func forbid(_ exchange: HTTPExchange, _ kind: RoutingFailure.Kind, _ message: String) async {
         state.counters.forbidden.increment()
         await forbid(exchange, 403, type: "permission_error", code: kind.rawValue, message)
     }

@@ -84,18 +84,21 @@ extension MeshPort {
         _ exchange: HTTPExchange, _ route: InferenceRoute, _ fields: PeerFields, for model: LocalModel, from peer: NodeID,
         link: LinkedFederation?
     ) async -> (request: InferenceRequest, quotas: QuotaReservation?)? {
-        guard case .admitted(let user) = await admit(exchange, to: model, from: peer, link: link) else { return nil }
+        let admission = await admit(exchange, to: model, from: peer, link: link, mustStay: fields.mustStay)
+        guard case .admitted(let user) = admission else { return nil }
         let inFlight = exchange.inFlight
         inFlight.setUser(user)
         if isBlocked(inFlight) {
             await refuseBlocked(exchange, model)
-        } else if let reason = reasonToRefuse(model) {
+        } else if let reason = reasonToRefuse(model, to: peer) {
             await refuse(exchange, model, reason)
         } else {
             let request = fields.request(
                 inFlight, route, model: model.id, user: user, from: peer, startedAt: exchange.startedAt,
                 now: exchange.worker.loop.now)
-            if !model.served.variant.dataClasses.isEmpty { request.needs.data = forwardedRestrictions(exchange) }
+            if fields.mustStay || !model.served.variant.dataClasses.isEmpty {
+                request.needs.data = forwardedRestrictions(exchange, mustStay: fields.mustStay)
+            }
             do throws(HTTPSyntaxError) {
                 if fields.asksToKeep { request.received = try transfer(exchange, of: user, from: peer) }
             } catch {
@@ -150,12 +153,12 @@ extension MeshPort {
         recorder.account(for: request, by: model, attempt)
     }
 
-    /// Why a model is currently unavailable to other nodes, or nil if it is available.
+    /// Why a model is currently unavailable to another node, or nil if it is available.
     @inline(never)
-    private func reasonToRefuse(_ model: LocalModel) -> String? {
+    private func reasonToRefuse(_ model: LocalModel, to peer: NodeID) -> String? {
         let served = model.served
         if served.variant.state != .running { return "not_running" }
-        if served.variant.policy == "local" { return "local_only" }
+        if served.variant.policy == "local", peer.siteName != state.me.site { return "local_only" }
         return state.view.mesh.isDraining(state.me) ? "draining" : nil
     }
 

@@ -33,6 +33,8 @@ struct PeerFields: Equatable {
     var continues = false
     /// Whether the entry node wants the body kept.
     var asksToKeep = false
+    /// Whether the user's residency forbids passing the request on to a hosted service.
+    var mustStay = false
     var history = AttemptHistory()
     var filled: FilledFields?
 
@@ -40,7 +42,7 @@ struct PeerFields: Equatable {
 
     private enum Name: UInt8 {
         case model, requestID, user, admission, priority, tokens, deadline, identity, continues, keep, base, history, filled
-        case wait
+        case wait, stay
 
         init?(_ text: UnsafeRawBufferPointer) {
             guard text.count > 9 else { return nil }
@@ -60,6 +62,7 @@ struct PeerFields: Equatable {
             case UInt8(ascii: "h"): self = .history
             case UInt8(ascii: "f"): self = .filled
             case UInt8(ascii: "w"): self = .wait
+            case UInt8(ascii: "s"): self = .stay
             default: return nil
             }
             guard equalsFolded(text, self.text) else { return nil }
@@ -81,6 +84,7 @@ struct PeerFields: Equatable {
             case .history: "meshnode-history"
             case .filled: "meshnode-filled"
             case .wait: "meshnode-wait"
+            case .stay: "meshnode-stay"
             }
         }
     }
@@ -101,6 +105,7 @@ struct PeerFields: Equatable {
     private mutating func take(_ name: Name, _ value: UnsafeRawBufferPointer) throws(PeerFieldError) {
         switch name {
         case .identity: break
+        case .stay: mustStay = true
         case .model: model = try text(value, name)
         case .requestID: requestID = RequestID(utf8: try bounded(value, name))
         case .user: user = try text(value, name)

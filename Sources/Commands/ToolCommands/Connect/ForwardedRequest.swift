@@ -107,8 +107,9 @@ final class ForwardedRequest {
 
     /// - Returns: the error to send if no node served the request.
     private func tryNodes() async -> APIError? {
-        // Data class labels are defined by the user's own site, so such requests stay there.
-        let mustStayAtHomeSite = exchange.request.head.first(.meshDataClass) != nil
+        // Data class labels are defined by the user's own site, so such requests stay there. A stray header may be a misspelt label.
+        let mustStayAtHomeSite =
+            exchange.request.head.first(.meshDataClass) != nil || exchange.request.head.hasStrayMeshField
         var exhausted: Set<String> = []
         var (refusal, connectionError): (APIError?, APIError?)
         var unknownKey: APIError?

@@ -47,6 +47,11 @@ public struct HeaderForwarding: Sendable, Equatable {
         "content-security-policy", "x-frame-options", "x-xss-protection",
     ]
 
+    /// Whether the operator has named a header, for any receiver.
+    public func lists(_ name: UnsafeRawBufferPointer) -> Bool {
+        Self.isListed(name, in: sites) || Self.isListed(name, in: servers)
+    }
+
     static func isListed(_ name: UnsafeRawBufferPointer, in names: [String]) -> Bool {
         names.contains { listed in
             listed.utf8.count == name.count
@@ -65,8 +70,8 @@ public struct HeaderForwarding: Sendable, Equatable {
         "accept-language", "content-encoding", "content-language", "cache-control", "prefer", "priority", "x-priority",
         "tracestate", "b3", "x-correlation-id", "x-idempotency-key",
     ]
-    /// Header prefixes of the two APIs (such as `OpenAI-Beta` and `anthropic-version`), of later versions of this program, and of Zipkin.
-    private static let sitePrefixes: [StaticString] = ["openai-", "anthropic-", "mesh-", "x-b3-"]
+    /// Header prefixes of the two APIs (such as `OpenAI-Beta` and `anthropic-version`) and of Zipkin.
+    private static let sitePrefixes: [StaticString] = ["openai-", "anthropic-", "x-b3-"]
 
     // MARK: Own servers
 

@@ -69,6 +69,22 @@ public enum HTTPFieldName: UInt8, Sendable {
 }
 
 extension HTTPFieldName {
+    /// Whether a name begins with `Mesh-` or `X-Mesh-`, also with underscores for the hyphens.
+    @inline(__always)
+    public static func hasMeshPrefix(_ name: UnsafeRawBufferPointer) -> Bool {
+        guard name.count >= 5 else { return false }
+        let letter = UInt8(ascii: "m")
+        guard name[0] | 0x20 == letter || name[2] | 0x20 == letter else { return false }
+        return beginsWithMesh(name)
+    }
+
+    @inline(never)
+    private static func beginsWithMesh(_ name: UnsafeRawBufferPointer) -> Bool {
+        let start = beginsFolded(name, "x-") || beginsFolded(name, "x_") ? 2 : 0
+        let rest = UnsafeRawBufferPointer(rebasing: name[start...])
+        return beginsFolded(rest, "mesh-") || beginsFolded(rest, "mesh_")
+    }
+
     /// Identifies a header name by length and then by comparison, without copying or hashing.
     @inline(__always)
     static func recognise(_ name: UnsafePointer<UInt8>, _ count: Int) -> HTTPFieldName {

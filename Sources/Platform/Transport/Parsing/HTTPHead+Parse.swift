@@ -123,7 +123,11 @@ extension HTTPHead {
         }
         let known = HTTPFieldName.recognise(pointer + start, name.count)
         fields.append(HTTPField(name: known, nameRange: name, valueRange: from..<to))
-        if known != .other { try note(known, pointer, from, to) }
+        if known != .other {
+            try note(known, pointer, from, to)
+        } else if HTTPFieldName.hasMeshPrefix(UnsafeRawBufferPointer(start: pointer + start, count: name.count)) {
+            hasStrayMeshField = true
+        }
     }
 
     @inline(__always)

@@ -34,6 +34,8 @@ public struct HTTPHead: ~Copyable {
     public internal(set) var isChunked = false
     /// Whether the sender asked for `100 Continue` (RFC 9110 §10.1.1).
     public internal(set) var expectsContinue = false
+    /// Whether a field looks like one of the `Mesh-…` request headers, but is none or repeats one that counts only once.
+    public internal(set) var hasStrayMeshField = false
 
     public init(_ kind: Kind) {
         self.kind = kind
@@ -63,6 +65,7 @@ public struct HTTPHead: ~Copyable {
         contentLength = nil
         isChunked = false
         expectsContinue = false
+        hasStrayMeshField = false
     }
 
     /// The value of the first field with a known name.
@@ -135,6 +138,8 @@ extension HTTPHead {
                 throw bad("an expectation other than 100-continue (RFC 9110 §10.1.1)", status: 417)
             }
             expectsContinue = true
+        case .meshSite, .meshDeadline: if repeated { hasStrayMeshField = true }
+        case .xMeshEntry, .xMeshSite, .xMeshVariant, .xMeshRoute: hasStrayMeshField = true
         default: break
         }
     }

@@ -11,7 +11,7 @@ import Testing
 
     /// What clients of both APIs, proxies that trace, and HTTP itself need at any site.
     @Test(arguments: [
-        "OpenAI-Beta", "OpenAI-Organization", "anthropic-version", "Anthropic-Beta", "Mesh-Later", "tracestate", "b3",
+        "OpenAI-Beta", "OpenAI-Organization", "anthropic-version", "Anthropic-Beta", "tracestate", "b3",
         "X-B3-TraceId", "X-Correlation-Id", "Accept-Language", "Content-Encoding", "Cache-Control", "Prefer", "Priority",
         "X-Priority", "X-Idempotency-Key",
     ])
