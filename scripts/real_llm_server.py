@@ -68,11 +68,11 @@ def refuse_taken_port(port: int) -> None:
             raise SystemExit(f"real_llm_server: port {port} cannot be used: {problem.strerror}") from None
 
 
-def start_server(port: int, slots: int):
+def start_server(port: int, slots: int, model: pathlib.Path, embeds: bool):
     import xllamacpp
 
     parameters = xllamacpp.CommonParams()
-    parameters.model.path = str(model_file())
+    parameters.model.path = str(model)
     parameters.model_alias = {MODEL_ALIAS}
     parameters.hostnames = ["127.0.0.1"]
     parameters.port = port
@@ -83,6 +83,9 @@ def start_server(port: int, slots: int):
     parameters.cpuparams_batch.n_threads = THREADS
     # Old prompts need not be kept.
     parameters.cache_ram_mib = 64
+    if embeds:
+        parameters.embedding = True
+        parameters.pooling_type = xllamacpp.llama_pooling_type.LLAMA_POOLING_TYPE_MEAN
     return xllamacpp.Server(parameters)
 
 
@@ -117,6 +120,8 @@ def main() -> None:
     parser = argparse.ArgumentParser(description=__doc__)
     parser.add_argument("--port", type=port_number, required=True, help="TCP port on 127.0.0.1")
     parser.add_argument("--slots", type=slot_count, default=4, help="requests answered at once (default 4)")
+    parser.add_argument("--model", type=pathlib.Path, help="another GGUF file")
+    parser.add_argument("--embeddings", action="store_true", help="return vectors instead of text")
     parser.add_argument("--detached", action="store_true", help="go on when the parent process ends")
     parser.add_argument("--parent", type=int, default=os.getppid(), help="process id of the expected parent")
     arguments = parser.parse_args()
@@ -128,7 +133,7 @@ def main() -> None:
         signal.signal(number, lambda *_: os._exit(0))
 
     refuse_taken_port(arguments.port)
-    server = start_server(arguments.port, arguments.slots)
+    server = start_server(arguments.port, arguments.slots, arguments.model or model_file(), arguments.embeddings)
     wait_until_healthy(arguments.port)
     print("ready", flush=True)
     while server is not None:

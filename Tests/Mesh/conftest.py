@@ -59,13 +59,15 @@ def pytest_collection_modifyitems(items: list[pytest.Function]) -> None:
 
 
 class RealServers:
-    """Two llama.cpp servers with a real model, each a child of the tests."""
+    """llama.cpp servers with a real model, each a child of the tests."""
 
-    def __init__(self):
-        self.ports = [free_port(), free_port()]
+    def __init__(self, *options: object, count: int = 2):
+        if subprocess.run([ROOT / "scripts/real-llm", "available"]).returncode != 0:
+            pytest.skip("the real model is not here: scripts/real-llm prepare")
+        self.ports = [free_port() for _ in range(count)]
         self.processes = [
             subprocess.Popen(
-                [ROOT / "scripts/real-llm", "run", "--port", str(port), "--slots", "4"],
+                [ROOT / "scripts/real-llm", "run", "--port", str(port), "--slots", "4", *options],
                 stdin=subprocess.DEVNULL, stdout=subprocess.PIPE, stderr=subprocess.DEVNULL, text=True)
             for port in self.ports
         ]
@@ -82,8 +84,6 @@ class RealServers:
 
 @pytest.fixture(scope="module")
 def real_servers():
-    if subprocess.run([ROOT / "scripts/real-llm", "available"]).returncode != 0:
-        pytest.skip("the real model is not here: scripts/real-llm prepare")
     servers = RealServers()
     yield servers
     servers.close()

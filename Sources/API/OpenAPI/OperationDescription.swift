@@ -117,8 +117,8 @@ extension [OperationDescription.Parameter] {
     }
 
     private static let requirements = {
-        let one = "(revision=[^,]+|dtype=[^,]+|variant=any)"
-        return "^\(one)(, *\(one))*$"
+        let one = "(revision=[^,;]+|dtype=[^,;]+|variant=(any|[0-9a-f]{12}))"
+        return "^\(one)([,;] *\(one))*$"
     }()
 
     /// The request headers of inference routes.
@@ -126,7 +126,8 @@ extension [OperationDescription.Parameter] {
         .init(name: "Mesh-Site", text: "sites where it may run, separated by commas", isHeader: true),
         .init(
             name: "Mesh-Require",
-            text: "`revision=…`, `dtype=…`, `variant=any`, separated by commas: which variant of the model",
+            text:
+                "`revision=…`, `dtype=…`, `variant=ID` or `variant=any`, separated by commas or semicolons: which variant of the model",
             schema: .pattern(requirements), isHeader: true),
         .init(name: "Mesh-Data-Class", text: "labels of its data, which can only narrow where it may run", isHeader: true),
         .init(

@@ -58,6 +58,15 @@ extension ProbeResults: SchemaRefining {
     }
 }
 
+extension WeightsEvidence: SchemaRefining {
+    package static func refine(_ derived: Schema) -> Schema {
+        [
+            "digest": .optional(.text), "shape": .optional(.text), "vector": .optional(.text),
+            "differingServers": .optional(.integer),
+        ]
+    }
+}
+
 extension Receipt.Seen: SchemaRefining {
     /// Stored receipts may have no `wait`.
     package static func refine(_ derived: Schema) -> Schema {
@@ -84,6 +93,7 @@ private final class SchemaRecorder: Decoder {
     private static func scalar(_ type: Any.Type) -> (Schema, example: Any)? {
         switch type {
         case is String.Type: return (.text, "")
+        case is VectorSketch.Type: return VectorSketch(of: [1]).map { (.text, $0) }
         case is Bool.Type: return (.boolean, false)
         case is Double.Type: return (.number, 0.0)
         case let integer as any FixedWidthInteger.Type: return (.integer, integer.init())

@@ -124,6 +124,7 @@ extension Schema {
         "default_reasoning_level": .maybe(.text),
         "retires": .maybe(.text), "successor": .maybe(.text),
         "start": .optional(["site": .text, "in_progress": .boolean, "eta_seconds": .maybe(.number), "job": .maybe(.text)]),
+        "variants": [["id": .text, "revision": .maybe(.text), "dtype": .maybe(.text), "sites": [.text]]],
         "sites": [
             [
                 "maintenance": .optional(.of(AnnouncedMaintenance.self)),

@@ -2,6 +2,7 @@ import APITypes
 import Gossip
 import OperatingSystem
 import Routing
+import Selection
 import Storage
 import Transport
 
@@ -51,6 +52,7 @@ package struct RequestConditions: Sendable, Equatable {
     /// From `Mesh-Require`.
     package var revision: String?
     package var dtype: String?
+    package var variantID: String?
     package var mayChangeVariant = false
 
     private static let maxSites = 64
@@ -95,19 +97,26 @@ package struct RequestConditions: Sendable, Equatable {
     }
 
     private mutating func require(_ text: String) throws(APIError) {
+        func isSeparator(_ character: Character) -> Bool { character == "," || character == ";" }
         // Reject an empty value too: a revision that a script left empty must not mean any revision.
-        for part in text.isEmpty ? [""] : text.split(separator: ",") {
+        for part in text.split(omittingEmptySubsequences: !text.allSatisfy(isSeparator), whereSeparator: isSeparator) {
             let pair = part.split(separator: "=", maxSplits: 1).map { String($0.trimmed) }
             switch (pair.first, pair.count) {
             case ("revision", 2): revision = pair[1]
             case ("dtype", 2): dtype = pair[1]
             case ("variant", 2) where pair[1] == "any": mayChangeVariant = true
+            case ("variant", 2) where Weights.isID(pair[1]): variantID = pair[1].lowercased()
             default:
                 throw APIError(
                     400, code: "invalid_header", parameter: "Mesh-Require",
-                    "Mesh-Require accepts revision=…, dtype=… and variant=any, separated by commas")
+                    "Mesh-Require accepts revision=…, dtype=…, and variant=any or variant=ID with an ID from /v1/models, "
+                        + "separated by commas or semicolons")
             }
         }
+        // Beside an ID, as in `X-Mesh-Variant`, this only says that one site did not know.
+        guard variantID != nil else { return }
+        if revision == Weights.unknown { revision = nil }
+        if dtype == Weights.unknown { dtype = nil }
     }
 
     /// The conditions of work that must meet these and those of earlier work.
@@ -124,6 +133,7 @@ package struct RequestConditions: Sendable, Equatable {
         both.project = try Self.common("project", project, earlier.project, header: "OpenAI-Project")
         both.revision = try Self.common("revision", revision, earlier.revision, header: "Mesh-Require")
         both.dtype = try Self.common("dtype", dtype, earlier.dtype, header: "Mesh-Require")
+        both.variantID = try Self.common("variant", variantID, earlier.variantID, header: "Mesh-Require")
         both.mayChangeVariant = mayChangeVariant && earlier.mayChangeVariant
         return both
     }
@@ -160,7 +170,8 @@ extension RequestConditions {
 
     package var fields: [String: String] {
         let required = [
-            revision.map { "revision=\($0)" }, dtype.map { "dtype=\($0)" }, mayChangeVariant ? "variant=any" : nil,
+            revision.map { "revision=\($0)" }, dtype.map { "dtype=\($0)" }, variantID.map { "variant=\($0)" },
+            mayChangeVariant ? "variant=any" : nil,
         ].compactMap(\.self)
         var fields: [String: String] = [:]
         fields[Self.projectField] = project

@@ -24,6 +24,7 @@ extension NodeAPI {
         var needs = RequestNeeds(model: "", revision: terms.conditions.revision, dtype: terms.conditions.dtype)
         // Stored terms may be from before this site was renamed.
         if let sites = terms.conditions.sites { needs.sites = sites.map(site(called:)) }
+        if let id = terms.conditions.variantID { needs.variantID = id }
         needs.mayChangeVariant = terms.conditions.mayChangeVariant
         try admit(terms.caller, &needs, label: terms.conditions.label)
         return needs

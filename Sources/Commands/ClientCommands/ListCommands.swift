@@ -24,6 +24,7 @@ package enum ModelsCommand {
             ])
         }
         Output.write(table.isEmpty ? "no site currently offers a model\n" : table.text)
+        Output.write(variants(of: response.data))
         var notes = response.data.compactMap { model in
             model.retires.map { Finding.warn("model", "\(model.id) retires on \($0)", model.successor.map { "use \($0)" }) }
         }
@@ -36,6 +37,18 @@ package enum ModelsCommand {
             notes = ((try? StatusCommand.findings(client)) ?? []).filter { $0.model != nil } + notes
         }
         if !notes.isEmpty { Output.write("\n" + notes.map { $0.text(.output) }.joined()) }
+    }
+
+    /// Leaves out the models that have one variant, of which nothing is known.
+    private static func variants(of models: [ModelsResponse.Model]) -> String {
+        var table = Table(["MODEL", "VARIANT", "REVISION", "DTYPE", "SITES"])
+        for model in models {
+            let variants = model.variants ?? []
+            for variant in variants where variants.count > 1 || variant.revision != nil || variant.dtype != nil {
+                table.add([model.id, variant.id, variant.revision ?? "-", variant.dtype ?? "-", variant.sites.listed])
+            }
+        }
+        return table.isEmpty ? "" : "\n" + table.text
     }
 }
 

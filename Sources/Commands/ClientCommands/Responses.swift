@@ -14,10 +14,18 @@ package struct ModelsResponse: Decodable {
         // swift-format-ignore: AlwaysUseLowerCamelCase
         package var data_paths: [String]?
     }
+    struct Variant: Decodable {
+        var id: String
+        var revision: String?
+        var dtype: String?
+        var sites: [String]
+    }
     package struct Model: Decodable {
         package var id: String
         var state: String
         package var sites: [Site]
+        /// Nil from a node before 0.6.
+        var variants: [Variant]?
         package var capabilities: [String]
         var retires: String?
         var successor: String?

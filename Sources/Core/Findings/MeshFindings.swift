@@ -37,6 +37,7 @@ package struct MeshFindings {
         let findings =
             membership + certificates + models + successors + machines + limits + extremeClockSkews
             + versions + jobs + federationLinks + SiteDifferences(catalog).findings
+            + DifferingWeights(catalog: catalog).findings
             + WaitFindings(catalog: catalog, health: health, now: now).all
         func impact(_ finding: Finding) -> (Int, Int) { (finding.level == .fail ? 1 : 0, finding.requests ?? 0) }
         return findings.sorted { impact($0) > impact($1) }

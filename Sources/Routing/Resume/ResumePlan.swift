@@ -1,6 +1,7 @@
 import Base
 import Dialects
 import Gossip
+import Selection
 import Transport
 
 /// The positions at which a chat completion's body is edited so that another site continues its response. Computed once, before any break.
@@ -187,11 +188,6 @@ private struct Options: JSONFieldVisitor {
 extension Variant {
     /// Whether another variant is the same model as far as is known, so that one may continue the other's output.
     func isSame(as other: Variant) -> Bool {
-        func agree(_ one: Fact<String>, _ other: Fact<String>) -> Bool {
-            guard let one = one.value, let other = other.value else { return true }
-            return one == other
-        }
-        return id == other.id && agree(repository, other.repository) && agree(revision, other.revision)
-            && agree(dtype, other.dtype)
+        id == other.id && Weights(of: self, at: "").compared(to: Weights(of: other, at: "")) != .different
     }
 }

@@ -37,6 +37,8 @@ class Engines:
         server.routes = routes
         server.pages = {"/metrics": None, "/ready": None}
         server.script = functools.partial(self.respond, name)
+        if routes is POOLING:
+            server.answer_probe = lambda handler, _: handler.answer(200, {"data": [{"embedding": [0.6, 0.8]}]})
         return server
 
     def respond(self, name: str, handler: Handler, body: dict) -> None:

@@ -6,6 +6,7 @@ import json
 import httpx
 
 from testkit.inference.server_stand_in import USAGE, Handler, StandIn, chunk, completion
+from testkit.stand_ins.servers import is_probe
 
 #: Settings of a model that may get any request unchanged.
 MODEL = {"promptCache": "all", "contextTokens": 100_000, "capabilities": [
@@ -47,7 +48,7 @@ class RecordingHandler(Handler):
         raw = self.read_body()
         if self.path in NATIVE_ROUTES and not self.owner.has_native_routes:
             return self.answer(404, {"detail": "Not Found"})
-        if raw == b"{}":
+        if raw == b"{}" or is_probe(raw):
             return self.refuse(400, "Field required: model")
         received = Received(self.path, self.headers.get_all("Content-Type", []), raw, set(map(str.lower, self.headers)))
         self.owner.requests[self.headers["X-Request-Id"]] = received

@@ -16,7 +16,7 @@ import struct
 import threading
 import time
 
-from testkit.stand_ins.servers import JSONHandler, LoopbackServer, encode_event
+from testkit.stand_ins.servers import JSONHandler, LoopbackServer, encode_event, is_probe
 
 CHAT_MODEL = "stub-chat"
 EMBEDDING_MODEL = "stub-embeddings"
@@ -77,7 +77,7 @@ class Handler(JSONHandler):
 
     def do_POST(self):
         raw = self.read_body()
-        if self.path in LACKING:
+        if self.path in LACKING or is_probe(raw):
             self.answer(404, {"error": {"message": "no such path", "type": "not_found", "param": None, "code": None}})
             return
         is_form = self.headers.get("Content-Type", "").startswith("multipart/form-data")

@@ -25,7 +25,7 @@ final class ServerProber: Sendable {
 
     private let server: InferenceServer
     private let models: [LocalModel]
-    private let policy: Policy
+    let policy: Policy
     private let isStopped = Atomic(false)
     private let hasQueueAtServer = Atomic(false)
     private let hasQuestionInFlight = Atomic(false)
@@ -182,7 +182,7 @@ final class ServerProber: Sendable {
 }
 
 extension Variant {
-    fileprivate var declaredCapabilities: Capabilities? {
+    var declaredCapabilities: Capabilities? {
         capabilities.provenance == .declared ? capabilities.value.map(Capabilities.init(names:)) : nil
     }
 }

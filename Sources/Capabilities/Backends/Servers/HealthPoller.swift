@@ -109,6 +109,7 @@ final class HealthPoller: Sendable {
         var report = await poll.run()
         if wasAsking || prober.isAsking { report.discountProbe() }
         prober.addResults(to: &report)
+        await EmbedderProber(connection: connection, models: models, policy: prober.policy).addVectors(to: &report)
         // A poll without an answer says nothing about the server's make.
         if report.isUp, !isFinished {
             let memory = models.allSatisfy(\.mayTakeTurns) ? report.memory : nil

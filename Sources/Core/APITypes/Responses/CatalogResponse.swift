@@ -56,6 +56,7 @@ package struct CatalogResponse: Codable, Sendable {
         package var repository: Fact<String>
         package var revision: Fact<String>
         package var dtype: Fact<String>
+        @Omitted package var evidence: WeightsEvidence?
         package var engine: Fact<String>
         package var engineVersion: Fact<String>
         var provenance: Provenances
@@ -83,10 +84,18 @@ extension CatalogResponse.Site {
             maintenance: node?.identity?.maintenance.map(AnnouncedMaintenance.init),
             version: Version(generation: node?.catalogVersion?.generation, sequence: node?.catalogVersion?.sequence),
             ageSeconds: candidate.isLocal ? 0 : node?.lastContactAt.ageSeconds(now: now), repository: variant.repository,
-            revision: variant.revision, dtype: variant.dtype, engine: variant.engine, engineVersion: variant.engineVersion,
+            revision: variant.revision, dtype: variant.dtype, evidence: variant.evidence, engine: variant.engine,
+            engineVersion: variant.engineVersion,
             provenance: Provenances(
                 contextTokens: variant.contextTokens.provenance.rawValue,
                 capabilities: variant.capabilities.provenance.rawValue))
+    }
+
+    package func weights(of model: String) -> Weights {
+        var variant = Variant(
+            id: model, state: .unknown, backend: backend, repository: repository, revision: revision, dtype: dtype)
+        variant.evidence = evidence
+        return Weights(of: variant, at: site)
     }
 }
 

@@ -33,6 +33,9 @@ extension LocalModel {
             variant.retirement?.successor = nil
             (observation.adapters, observation.loadsOnRequest) = ([], false)
             observation.probe = observed.probe?.forAdapters
+            // Its parent's weights say nothing of its own.
+            observation.revision = nil
+            observation.evidence = WeightsEvidence()
             var hasChanged = false
             let models = names.sorted().prefix(Self.maxAdapters).map { name in
                 variant.id = name

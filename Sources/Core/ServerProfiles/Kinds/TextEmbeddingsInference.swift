@@ -19,6 +19,8 @@ struct TextEmbeddingsInference: ServerProfile {
         card.aliases = poll.configuredModels
         card.requestName = card.id
         card.setEdition(by: [info["model_id"], info["model_sha"]])
+        card.observation.record(commit: info["model_sha"]?.text)
+        card.observation.dtype = info["model_dtype"]?.text
         card.observation.contextTokens = contextTokens
         card.observation.engineVersion = info["version"]?.text
         card.observation.abilities.record([.chat, .completions], false)

@@ -18,7 +18,9 @@ package struct Observation: Sendable, Equatable {
     package var engine: String?
     package var engineVersion: String?
     package var repository: String?
+    package var revision: String?
     package var dtype: String?
+    package var evidence = WeightsEvidence()
     package var etaSeconds: Double?
     package var walltimeRemainingSeconds: Double?
     /// The scheduler's explanation of the state.

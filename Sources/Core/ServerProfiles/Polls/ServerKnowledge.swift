@@ -11,7 +11,10 @@ package final class ServerKnowledge: Sendable {
         package var abilities: Abilities?
         /// The context length, if the server does not list it.
         var contextTokens: Int?
+        /// The digest of the weights' file, if the server does not list it.
+        var digest: String?
         package var probe = ProbeSchedule()
+        package var vector = VectorCheck()
     }
 
     private struct State {

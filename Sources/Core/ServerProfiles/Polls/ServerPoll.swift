@@ -239,9 +239,11 @@ package struct ServerPoll {
             let abilities = try await abilities(of: name, base: byName[name]?.parent, profile)
             report.amend([name]) { observation in
                 observation.abilities.add(abilities)
+                observation.readPathOfWeights()
                 knowledge.amendFacts(of: name) { facts in
                     facts.contextTokens = observation.contextTokens ?? facts.contextTokens
                     observation.contextTokens = facts.contextTokens
+                    observation.evidence.digest = facts.digest ?? observation.evidence.digest
                 }
             }
         }

@@ -11,6 +11,8 @@ package struct ModelProbe {
         case unreadable = "its server did not return a chat completion"
     }
 
+    /// These say nothing about the model.
+    static let busyStatuses = [408, 429, 502, 503, 504]
     private static let maxResponseBytes = 64 << 10
 
     private let model: String
@@ -90,7 +92,7 @@ package struct ModelProbe {
         do throws(TransportError) { response = try await server.send(request) } catch {
             throw error.code == .limitExceeded ? .unreadable : .unanswered
         }
-        guard ![408, 429, 502, 503, 504].contains(response.status) else { throw .unanswered }
+        guard !Self.busyStatuses.contains(response.status) else { throw .unanswered }
         let answer = ProbeAnswer(response)
         answers[question, default: [:]][topic] = answer
         if topic == ProbeQuestion.topics[0], answer.isCompletion, let conversation = question.conversation {

@@ -49,6 +49,15 @@ const siteTable = model => section("Where your data goes", table("The sites that
 h("p", { class: "muted" }, "Without a label, a request may run at any of these sites, whose operators can read it. "
     + `To choose one in a program, name the model ${model.id}@SITE.`));
 
+const variantTable = model => section("Variants", table("The weights that answer under this name", [
+    { title: "Variant", cell: variant => variant.id },
+    { title: "Revision", isWide: true, cell: variant => variant.revision ?? "unknown" },
+    { title: "Data type", cell: variant => variant.dtype ?? "unknown" },
+    { title: "Sites", isWide: true, cell: variant => variant.sites.join(", ") },
+], model.variants, { key: variant => `${variant.id} ${variant.sites}`, isStacked: true }),
+model.variants.length > 1 && h("p", { class: "muted" }, "These are not known to be the same weights, so their answers may differ. "
+    + `To choose one in a program, send a header such as Mesh-Require: variant=${model.variants[0].id}.`));
+
 function details({ model, setup, projects }, query) {
     if (!model) return h("p", { class: "notice" }, "No model of this name is open to you. ", link("#/", "See your models"), ".");
     const isAbsent = model.state !== "running" && !model.start;
@@ -67,6 +76,7 @@ function details({ model, setup, projects }, query) {
         supportsChat(model) && h("p", { class: "buttons" }, link(chatLink(model.id), "Chat with it", { class: "button" })),
         instructions(model, setup, query),
         siteTable(model),
+        variantTable(model),
     ];
 }
 
