@@ -32,6 +32,7 @@ class Server(BaseHTTPRequestHandler):
             self.server.reports.append((self.headers["Authorization"], body))
             return self.answer(200, {"stop": self.server.stops and body["done"] > 0})
         self.server.asked.append(body["prompt"])
+        self.server.last_body = body
         if body["prompt"] == "slow":
             self.server.released.wait(20)
         refused = body["prompt"] == "bad"
@@ -152,6 +153,16 @@ def test_no_file_of_another_is_written(run, tmp_path: pathlib.Path, name: str):
     (tmp_path / "out" / name).symlink_to(tmp_path / "theirs")
     run(line("a"), line("b", "bad"), output_folder_path=str(tmp_path / "out"))
     assert (tmp_path / "theirs").read_text() == "kept"
+
+
+def test_a_batch_shares_no_cache_with_another(run, beside):
+    salts = set()
+    for name in ("a", "b"):
+        request = json.loads(line(name))
+        request["body"] |= {"cache_salt": "own", "messages": [{"content": [{"image_url": "data:a", "uuid": "1"}]}]}
+        run(json.dumps(request))
+        salts.add(beside.last_body["cache_salt"])
+    assert len(salts) == 2 and beside.last_body["cache_prompt"] is False and "uuid" not in str(beside.last_body)
 
 
 def test_one_bad_line_ends_nothing(run, beside):

@@ -50,19 +50,20 @@ extension InferenceRequest {
         else { return false }
         adaptation.tried.insert(.chatRoute)
         adaptation.trial = .chatRoute
-        let salt = attempt.form.salt
+        let cacheEdits = attempt.form.cacheEdits
         attempt.form = form
-        attempt.form.salt = salt
+        attempt.form.cacheEdits = cacheEdits
         attempt.form.removals = removals
         return true
     }
 
     /// This is the last resort, because an error may name the salt only by quoting the request.
     private func dropSalt(ifAskedBy error: ServerError) -> Bool {
-        guard attempt.form.salt != nil, attempt.form.saltRange == nil, error.status < 500,
+        guard attempt.form.cacheEdits.salt != nil, attempt.form.cacheFields.salt == nil, error.status < 500,
             Self.words(of: error.body).contains("cache_salt")
         else { return false }
-        attempt.form.salt = nil
+        attempt.form.cacheEdits.salt = nil
+        attempt.cacheProtection = .unavailable
         if attempt.adaptation == nil { attempt.adaptation = Adaptation() }
         attempt.adaptation?.trial.insert(.cacheSalt)
         return true
@@ -297,7 +298,7 @@ extension InferenceRequest {
     private func replaceBody(_ body: ScannedBody) {
         attempt.form.generatedBody = body.generated
         attempt.form.modelRange = body.model
-        attempt.form.saltRange = body.salt
+        attempt.form.cacheFields = body.cacheFields
         attempt.form.splices = []
         attempt.form.removals = body.removals
         if attempt.form.usageSplice != nil { attempt.form.usageSplice = body.usageSplice }
@@ -308,7 +309,7 @@ extension InferenceRequest {
 private struct ScannedBody {
     let generated: GeneratedBody
     let model: Range<Int>
-    let salt: Range<Int>?
+    let cacheFields: CacheFields
     let usageSplice: BodySplice?
     let removals: [BodySplice]
 
@@ -318,7 +319,7 @@ private struct ScannedBody {
             throw Self.failure
         }
         self.model = model
-        salt = scan.cacheSalt
+        cacheFields = scan.cacheFields
         usageSplice = InferenceRequest.usageSplice(scan, generated.bytes)
         removals = scan.removals
     }
@@ -328,15 +329,16 @@ private struct ScannedBody {
     /// - Parameter capacity: the expected size.
     init(_ translation: Translation, capacity: Int, _ reservation: Reservation) throws(RoutingFailure) {
         var model: Range<Int>?
-        var salt: Range<Int>?
+        var cacheFields = CacheFields()
         let text = WireJSON.copy(ofObject: translation.chat, capacity: capacity) { name, range in
             if name == "model" { model = range.dropFirst().dropLast() }
-            if name == "cache_salt" { salt = range }
+            if name == "cache_salt" { cacheFields.salt = range }
+            if name == "cache_prompt" { cacheFields.reuse = range }
         }
         guard let model else { throw Self.failure }
         do throws(MemoryShortage) { generated = try GeneratedBody(text, reservation) } catch { throw RoutingFailure(error) }
         self.model = model
-        self.salt = salt
+        self.cacheFields = cacheFields
         usageSplice = nil
         removals = []
     }

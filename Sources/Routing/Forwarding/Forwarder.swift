@@ -209,11 +209,13 @@ final class Forwarder: Sendable {
         }
         request.inFlight.isQueued = false
         request.earlyHead?.didGetSlot()
-        request.inFlight.tap.begin(isEventStream: connection.isEventStream, publicName: call.destination.publicName)
+        request.inFlight.tap.begin(
+            isEventStream: connection.isEventStream, publicName: call.destination.publicName,
+            hidesCache: request.hidesCacheEvidence && call.destination.server != nil)
         if request.route == .tasks { request.inFlight.tap.ignoreContent(mayBeJSON: connection.declaresJSON) }
         if request.route.mayRespondWithBytes { observeDescription(of: connection, request) }
         let attempt = await relay(
-            TimedResponse(source: connection, clock: call.clock, inFlight: request.inFlight),
+            TimedResponse(source: connection, clock: call.clock, inFlight: request.inFlight, prompt: call.prompt),
             request, site: site, server: call.destination.server, wait: wait, fields: fields)
         release(connection, after: attempt, status: status, request, call.destination)
         return attempt

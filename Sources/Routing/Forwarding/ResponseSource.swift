@@ -57,6 +57,8 @@ extension HTTPClientConnection: ResponseSource {
                 sender == .otherSite && !HeaderForwarding.isReturnedToClient(name) || equalsFolded(name, "cache-control")
                     // This node sets its own CORS policy.
                     || beginsFolded(name, "access-control-")
+                    // Prices, times and cache keys, which tell what a server had cached.
+                    || beginsFolded(name, "x-litellm-")
                     || equalsFolded(name, "x-accel-buffering") || Self.isRateLimitHeader(name)
                     || head.isHopByHop(field, in: bytes)
             {
@@ -87,11 +89,12 @@ struct TimedResponse<Source: ResponseSource>: ResponseSource {
     let clock: FirstTokenClock?
     /// Holds a slot if the response comes from a local server.
     let inFlight: InFlightRequest
+    var prompt: SentPrompt?
 
     private var loop: Loop { inFlight.worker.loop }
     var status: Int { source.status }
     var isEventStream: Bool { source.isEventStream }
-    var announcedLength: Int? { inFlight.tap.renames ? nil : source.announcedLength }
+    var announcedLength: Int? { inFlight.tap.mayChangeLength ? nil : source.announcedLength }
     var error: ServerError { source.error }
     func copyFields(to sink: any ResponseSink, from sender: HeaderForwarding.Party) {
         source.copyFields(to: sink, from: sender)
@@ -113,12 +116,14 @@ struct TimedResponse<Source: ResponseSource>: ResponseSource {
     func forward(to forwarder: any BodyForwarder) async { await source.forward(to: forwarder) }
 
     func didReceiveText() {
+        prompt?.wasRead()
         clock?.firstToken(now: loop.now)
         inFlight.paced?.didReceiveText(now: loop.now)
         inFlight.work?.answerBegan(now: loop.now)
     }
 
     func didReceiveLastChunk() {
+        if let prompt, inFlight.tap.reportedUsage.finish != nil { prompt.wasRead() }
         if let work = inFlight.work, status < 300 {
             work.answerBegan(now: loop.now)
             inFlight.endWork()

@@ -43,6 +43,8 @@ struct UpstreamCall: ~Copyable {
     let upstream: Upstream
     let destination: Destination
     let clock: FirstTokenClock?
+    /// Set if the node has to know whether the server has read the prompt.
+    var prompt: SentPrompt?
     /// The `Authorization` value that was sent to a server.
     var authorization: String?
     /// A relay node may fail while the site behind it is up, so a request without a response is retried over other relays.

@@ -20,6 +20,7 @@ public final class LocalRunner: Sendable {
     private let tasks: TaskRunner
     /// The key of cache salts.
     private let cacheSecret: [UInt8]
+    private let ownPrompts = OwnPrompts()
 
     init(
         state: MeshState, crashes: CrashTracker, recorder: RequestRecorder, forwarder: Forwarder, tasks: TaskRunner,
@@ -132,11 +133,7 @@ public final class LocalRunner: Sendable {
     private func beginRun(of request: InferenceRequest, by model: LocalModel, queues: Bool) {
         request.attempt.model = model
         if !request.removals.isEmpty { request.attempt.form.removals = request.removals }
-        if case let scope = model.served.variant.promptCache, scope != .all, request.route != .tasks,
-            !model.refused.contains(.cacheSalt)
-        {
-            request.attempt.form.salt = request.cacheSalt(in: scope, at: state.me, secret: cacheSecret)
-        }
+        request.protectCache(of: model, by: model.cacheProtection, at: state.me, secret: cacheSecret)
         request.attempt.parameters = recorder.parameters(of: request)
         request.attempt.isPreemptible = request.priority == .batch && !queues
         request.earlyHead?.didGetSlot()
@@ -283,6 +280,10 @@ public final class LocalRunner: Sendable {
         _ request: InferenceRequest, _ call: inout UpstreamCall, to server: InferenceServer, of model: LocalModel,
         fields: (any ResponseSink) -> Void
     ) async -> Attempt {
+        if model.pool != nil { protectCache(of: model, at: server, request) }
+        if request.attempt.cacheProtection == .reuseSwitch {
+            call.prompt = await decideReuse(request, of: model, at: server)
+        }
         request.beginWork(at: request.attempt.poolWork ?? model.gate.load.work)
         request.beginPacing(at: model.gate)
         if server.hasRanks { request.chooseRank(at: server) }
@@ -294,6 +295,33 @@ public final class LocalRunner: Sendable {
         if case .answered = attempt { return attempt }
         noteIfBusy(attempt, at: server, of: model, request)
         return await crashes.review(attempt, at: server, of: model, request)
+    }
+
+    @inline(never)
+    private func protectCache(of model: LocalModel, at member: InferenceServer, _ request: InferenceRequest) {
+        let protection = model.cacheProtection(at: member)
+        guard protection != request.attempt.cacheProtection else { return }
+        request.protectCache(of: model, by: protection, at: state.me, secret: cacheSecret)
+    }
+
+    /// Lets a server without a salt reuse its cache if the request continues its owner's conversation.
+    @inline(never)
+    private func decideReuse(_ request: InferenceRequest, of model: LocalModel, at server: InferenceServer) async
+        -> SentPrompt?
+    {
+        guard request.attempt.form.route.generatesText else { return nil }
+        request.attempt.form.cacheEdits.forbidsReuse = true
+        let owner = request.cacheSharers(in: model.served.variant.promptCache, at: state.me)
+        let place = [ObjectIdentifier(server), ObjectIdentifier(model)]
+        let body = request.bodyBytes
+        let marks = try? await request.withOutline(of: body) { (root, _) throws(RoutingFailure) in
+            PromptMarks(root, in: body, owner: owner, place: place)
+        }
+        guard let marks else { return nil }
+        // The text of a resumed stream is not in the body, and so not in the marks.
+        let isResumed = !request.attempt.form.splices.isEmpty
+        request.attempt.form.cacheEdits.forbidsReuse = !ownPrompts.willSend(marks) || isResumed
+        return SentPrompt(marks, in: ownPrompts)
     }
 
     /// Measures the time to first token and the generation speed of a stream. A non-streamed response reveals neither.

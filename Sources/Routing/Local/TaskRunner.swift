@@ -74,7 +74,8 @@ final class TaskRunner: Sendable {
             defer { withExtendedLifetime(work) {} }
             let order = TaskOrder(
                 path: request.attempt.form.route.path, body: Self.bodyText(request, model: model.upstreamModel),
-                isStream: request.isStream, hasSalt: request.attempt.form.salt != nil, requestID: request.requestID,
+                isStream: request.isStream, hasSalt: request.attempt.form.cacheEdits.salt != nil,
+                requestID: request.requestID,
                 trace: trace, deadlineSeconds: deadlineSeconds)
             do throws(TaskRefusal) {
                 return (try backend.submit(order, holding: backend.outlivesClients ? slot : nil), payload)
@@ -138,7 +139,8 @@ final class TaskRunner: Sendable {
         }
         if head.status == 200 { wait?.recordNonStreamedResponse(now: request.loop.now) }
         let source = TaskResponse(channel, head, client: request.cancellation)
-        request.inFlight.tap.begin(isEventStream: source.isEventStream, publicName: model.publicName)
+        request.inFlight.tap.begin(
+            isEventStream: source.isEventStream, publicName: model.publicName, hidesCache: request.hidesCacheEvidence)
         return await forwarder.relay(
             TimedResponse(source: source, clock: nil, inFlight: request.inFlight), request,
             site: state.me.site, server: nil, wait: wait, fields: fields)

@@ -17,9 +17,8 @@ struct UpstreamForm {
     var splices: [BodySplice] = []
     /// The edit that makes a stream report its usage. Nil if the client asked for that or the request does not support it.
     var usageSplice: BodySplice?
-    /// The whole value of the client's `cache_salt`, and the salt that the server gets instead.
-    var saltRange: Range<Int>?
-    var salt: String?
+    var cacheFields = CacheFields()
+    var cacheEdits = CacheEdits()
     /// The edits that cut the fields which no server gets. Another node gets them, so that its record covers what the client sent.
     var removals: [BodySplice] = []
     /// Transformations applied to the response, in order.
@@ -29,7 +28,7 @@ struct UpstreamForm {
     var changes: [BodySplice] {
         var changes = splices
         if let usageSplice { changes = changes.isEmpty ? [usageSplice] : changes.with(usageSplice) }
-        if salt != nil, let saltSplice { changes = changes.with(saltSplice) }
+        if !cacheEdits.isEmpty { changes = (changes + cacheSplices).inOrder }
         return removals.isEmpty ? changes : (changes + removals).inOrder
     }
 
@@ -83,6 +82,7 @@ struct AttemptState {
     // MARK: At a model of this node
 
     var model: LocalModel?
+    var cacheProtection = CacheProtection.shared
     /// The name that the current server needs in place of the one that it lists.
     var requestName: String?
     /// The tracker of the server, if it is one of a pool.

@@ -133,8 +133,8 @@ public final class InferenceRequest {
         hasThoughts = scan.hasThoughts
         isMultiple = scan.choices > 1 || !route.generatesText || scan.kind(of: .prompt) == .array
         if !scan.removals.isEmpty { removals = scan.removals }
-        form.saltRange = scan.cacheSalt
-        attempt.form.saltRange = scan.cacheSalt
+        form.cacheFields = scan.cacheFields
+        attempt.form.cacheFields = scan.cacheFields
     }
 
     /// Replaces the client's body and sets the transformations of the response.

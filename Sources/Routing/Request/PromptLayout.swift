@@ -12,13 +12,13 @@ struct PromptLayout {
     /// Claude Code's billing note stands within this many bytes from the start of its instructions.
     private static let maxBillingBytes = 512
 
-    /// - Parameter sharers: who shares cached prompts with this request.
-    func prefixes(model: String, sharers: String, answer: PromptPrefixes.Answer = .unknown, in index: PrefixIndex)
+    /// - Parameter sharers: a hash of who shares cached prompts with this request.
+    func prefixes(model: String, sharers: UInt64, answer: PromptPrefixes.Answer = .unknown, in index: PrefixIndex)
         -> PromptPrefixes
     {
         var builder = PromptPrefixes.Builder(for: index, hasFiles: scan.hasImages || scan.hasAudio)
         builder.separate(by: model)
-        builder.separate(by: sharers)
+        withUnsafeBytes(of: sharers) { builder.separate(by: $0) }
         if let salt { builder.separate(by: salt) }
         if let key { builder.setKey(key) }
         if let tools = scan.tools { builder.append(bytes(tools)) }
@@ -46,9 +46,9 @@ struct PromptLayout {
     }
 
     /// `RequestNeeds.affinity`. Unlike the prefixes, it is the same at every node.
-    func affinity(model: String, sharers: String) -> UInt64 {
+    func affinity(model: String, sharers: UInt64) -> UInt64 {
         guard let key else { return 0 }
-        return AffinityKey.hash(key, AffinityKey.hash(sharers, AffinityKey.hash(model, 0))) | 1
+        return AffinityKey.hash(key, AffinityKey.hash(model, sharers)) | 1
     }
 
     private var key: UnsafeRawBufferPointer? {
@@ -56,7 +56,7 @@ struct PromptLayout {
     }
 
     private var salt: UnsafeRawBufferPointer? {
-        scan.kind(of: .cacheSalt) == nil ? nil : scan.cacheSalt.map { bytes($0.prefix(Self.maxKeyBytes)) }
+        scan.kind(of: .cacheSalt) == nil ? nil : scan.cacheFields.salt.map { bytes($0.prefix(Self.maxKeyBytes)) }
     }
 
     private func bytes(_ range: Range<Int>) -> UnsafeRawBufferPointer { UnsafeRawBufferPointer(rebasing: body[range]) }

@@ -46,6 +46,10 @@ final class ResponseTap {
     private var publicName: String?
     /// The latest part with that name in it.
     private var renamed = ByteBuffer()
+    /// Set if the response loses its `CacheEvidence`.
+    private var filter: CacheEvidenceFilter?
+    /// The latest part without it.
+    private var filtered = ByteBuffer()
     /// Size of the response so far, in bytes.
     private(set) var bytes = 0
     /// Arrival time of the first chunk in monotonic nanoseconds, or 0 if none has arrived.
@@ -61,8 +65,11 @@ final class ResponseTap {
 
     /// Resets the state for a new response.
     ///
-    /// - Parameter publicName: the model's name for clients, if the server knows it by another.
-    func begin(isEventStream: Bool, publicName: String? = nil) {
+    /// - Parameters:
+    ///   - publicName: the model's name for clients, if the server knows it by another.
+    ///   - hidesCache: whether neither the client nor the node's records may learn what the server had cached.
+    func begin(isEventStream: Bool, publicName: String? = nil, hidesCache: Bool = false) {
+        filter = hidesCache ? CacheEvidenceFilter(isEventStream: isEventStream) : nil
         scanner = ResponseScanner(isEventStream: isEventStream)
         self.publicName = publicName.map { jsonEscaped($0) }
         (deferredCount, bytes, firstAt, textEvents) = (0, 0, 0, 0)
@@ -80,7 +87,9 @@ final class ResponseTap {
     /// Whether any part of a response has arrived.
     var hasResponse: Bool { firstAt != 0 }
     /// Whether parts may change their length on the way.
-    var renames: Bool { if case .some = publicName { true } else { false } }
+    var mayChangeLength: Bool { renames || hidesCache }
+    private var renames: Bool { if case .some = publicName { true } else { false } }
+    private var hidesCache: Bool { if case .some = filter { true } else { false } }
 
     /// Reads the next part of the response.
     ///
@@ -92,11 +101,19 @@ final class ResponseTap {
         scanDeferred()
         guard let publicName else {
             if !isOpaque { scanner.scan(part) }
-            return part
+            return hidesCache ? withoutCacheEvidence(part) : part
         }
         renamed.removeAll()
         scanner.scan(part, renamingModelTo: publicName, into: &renamed)
-        return renamed.readable
+        return hidesCache ? withoutCacheEvidence(renamed.readable) : renamed.readable
+    }
+
+    /// - Parameter part: what was scanned last.
+    private func withoutCacheEvidence(_ part: UnsafeRawBufferPointer) -> UnsafeRawBufferPointer {
+        if scanner.takeAllClear(), filter?.isIdle == true { return part }
+        filtered.removeAll()
+        filter?.filter(part, into: &filtered)
+        return filtered.readable
     }
 
     /// Like `observe`, for whole events that all carry generated text. Only the last such event of a stream can have its counts or finish reason,
@@ -106,6 +123,7 @@ final class ResponseTap {
         guard !renames, bytes > 0, events.count <= Self.maxDeferredBytes, let source = events.baseAddress else {
             return observe(events, now: now)
         }
+        if hidesCache, CacheEvidence.mayBeIn(textEvents: events) { return observe(events, now: now) }
         if deferredCapacity < events.count || deferredCapacity > 4 * events.count + 128 { reallocate(events.count + 64) }
         deferred?.copyMemory(from: source, byteCount: events.count)
         deferredCount = events.count
@@ -118,7 +136,10 @@ final class ResponseTap {
 
     /// Frees the part that `observe` returned last.
     @inline(__always)
-    func didSend() { renamed.release() }
+    func didSend() {
+        renamed.release()
+        filtered.release()
+    }
 
     @inline(never)
     private func reallocate(_ count: Int) {
@@ -136,11 +157,11 @@ final class ResponseTap {
         scanDeferred()
         var usage = ReportedUsage(
             inputTokens: scanner[.prompt], outputTokens: scanner[.completion] ?? scanner[.output],
-            cachedTokens: scanner[.cached], finish: scanner.finish)
+            cachedTokens: hidesCache ? nil : scanner[.cached], finish: scanner.finish)
         if usage.inputTokens != nil { return usage }
         // Anthropic's input count excludes cached tokens. OpenAI's includes them.
         usage.inputTokens = scanner[.input].map { $0 + (scanner[.cacheRead] ?? 0) + (scanner[.cacheCreation] ?? 0) }
-        usage.cachedTokens = scanner[.cacheRead] ?? usage.cachedTokens
+        if !hidesCache { usage.cachedTokens = scanner[.cacheRead] ?? usage.cachedTokens }
         // Some rerankers report only the total.
         usage.inputTokens = usage.inputTokens ?? scanner[.total].map { max($0 - (usage.outputTokens ?? 0), 0) }
         return usage

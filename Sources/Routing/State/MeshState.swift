@@ -84,7 +84,7 @@ public final class MeshState: Sendable {
             return
         }
         let layout = PromptLayout(scan: scan, body: request.receivedBytes)
-        let sharers = request.cacheSharers(in: routes.promptCache, user: request.inFlight.user ?? request.needs.user, at: me)
+        let sharers = request.hashOfCacheSharers(in: routes.promptCache, at: me)
         let usualTokens = request.lengths == 0 ? nil : lengths.meanTokens(of: request.lengths)
         let answer = PromptPrefixes.Answer.text(usualTokens: usualTokens, maxTokens: scan.maxTokens)
         request.prompt = layout.prefixes(model: routes.id, sharers: sharers, answer: answer, in: prefixes)

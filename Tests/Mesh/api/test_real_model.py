@@ -1,8 +1,11 @@
 """A real model behind real llama.cpp servers, asked at a node whose site does not have it."""
 
+import re
+
+import httpx
 import openai
 import pytest
-from conftest import REAL_MODEL
+from conftest import REAL_MODEL, RealServers
 
 from testkit.rigs.harness import Mesh
 
@@ -48,6 +51,22 @@ def test_an_answer_may_be_as_long_as_its_server_lets_it(client: openai.OpenAI, m
 def test_completion(client: openai.OpenAI):
     answer = client.completions.create(model=REAL_MODEL, prompt="The capital of France is", temperature=0, max_tokens=4)
     assert "Paris" in answer.choices[0].text
+
+
+def test_the_cache_serves_only_a_users_own_conversation(real_mesh: Mesh, real_servers: RealServers):
+    def tokens_read() -> float:
+        page = httpx.get(f"http://127.0.0.1:{real_servers.ports[0]}/metrics").text
+        return float(re.search(r"^llamacpp:prompt_tokens_total (\S+)", page, re.MULTILINE)[1])
+
+    def skipped_tokens(role: str, turns: list[dict]) -> float:
+        before = tokens_read()
+        answer = real_mesh.chat("alpha", f"{REAL_MODEL}@beta", role=role, messages=turns, max_tokens=1, cache_prompt=True)
+        assert not re.search("cache|timings", answer.raise_for_status().text), answer.text
+        return answer.json()["usage"]["prompt_tokens"] - (tokens_read() - before)
+
+    secret = [{"role": "user", "content": "Ms Doe has tested positive."}]
+    assert skipped_tokens("user", secret) == skipped_tokens("viewer", secret) == 0
+    assert skipped_tokens("user", [*secret, {"role": "assistant", "content": "Oh."}, *QUESTION]) > 20
 
 
 def test_what_the_server_tells_is_in_the_catalog(real_mesh: Mesh, site: str):

@@ -57,7 +57,7 @@ def test_create(client: openai.OpenAI, server: ChatServer):
     assert (answer.status, answer.object, answer.incomplete_details, answer.error) == ("completed", "response", None, None)
     assert (answer.temperature, answer.max_output_tokens, answer.metadata) == (0.5, 50, {"a": "b"})
     assert answer.usage.input_tokens == USAGE["prompt_tokens"]
-    assert answer.usage.input_tokens_details.cached_tokens == 4
+    assert answer.usage.input_tokens_details.cached_tokens == 0, "this server has no salt"
     assert answer.usage.output_tokens_details.reasoning_tokens == 0
     assert answer.model_extra["store"] is False
     # The SDK takes what it gets as it is; the models themselves are strict.

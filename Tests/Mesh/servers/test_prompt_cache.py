@@ -1,12 +1,14 @@
-"""The `cache_salt` that a server gets. Tests/Servers shows its effect on vLLM's cache."""
+"""What keeps users' prompts apart in a server's cache. Tests/Servers shows the effect on vLLM, and test_real_model.py on llama.cpp."""
 
 import contextlib
+import itertools
+import re
 
 import pytest
 
-from testkit.inference.server_stand_in import StandIn
+from testkit.inference.server_stand_in import USAGE, StandIn, chunk, completion
 from testkit.processes import wait_for
-from testkit.rigs.pair import CHAT, DIALECTS, OPERATOR, OTHER, SECONDS, Pair, question
+from testkit.rigs.pair import CHAT, DIALECTS, OPERATOR, OTHER, RESPONSES, SECONDS, Pair, question
 
 PROJECTS = {"projects": {"climate": {"users": ["user", "viewer"], "default": True}}}
 
@@ -40,14 +42,52 @@ def test_a_clients_salt_is_mixed_in(tmp_path, path):
         assert pair.entry.post(path, content=twice).status_code == 400
 
 
-def test_a_server_that_may_reject_it_gets_none(tmp_path):
-    with Pair(tmp_path, server=StandIn("litellm")) as pair:
+def test_a_server_that_offers_nothing_gets_no_salt_and_shows_no_counts(tmp_path):
+    report = {"usage": {**USAGE, "prompt_tokens_details": {"cached_tokens": 31}}, "timings": {"cache_n": 31}}
+
+    def script(handler, body):
+        if body.get("stream"):
+            handler.events([chunk("One"), chunk(" two", "stop") | report, "[DONE]"])
+        else:
+            handler.answer(200, completion(**report))
+
+    with Pair(tmp_path, server=StandIn("litellm")) as pair, pair.scripted(script):
         assert salt(pair) is None
+        for node, path, stream in itertools.product((pair.entry, pair.serving), DIALECTS, (False, True)):
+            text = node.post(path, json=question(path, stream=stream)).raise_for_status().text
+            assert '_tokens":36' in text.replace(" ", "") and not re.search(r": ?31\b|timings", text), text
+        assert [pair.metric(node, "meshnode_cached_tokens_total") for node in (pair.entry, pair.serving)] == [0, 0]
+
+        image = {"type": "image_url", "image_url": {"url": "data:image/png;base64,iVBORw0KGgo="}}
+        turns = [{"role": "user", "content": [image | {"uuid": "item-1"}]}]
+        for headers in (None, None, OTHER):
+            salt(pair, headers=headers, messages=turns, prompt_cache_key="k")
+        first, again, other = (body["prompt_cache_key"] for body in pair.server.generated[-3:])
+        assert first == again != other and pair.server.generated[-1]["messages"][0]["content"] == [image]
 
 
-@pytest.mark.parametrize(("scope", "is_shared"), [("user", False), ("site", True)])
-def test_expected_cache_hits_follow_the_scope(tmp_path, scope, is_shared):
-    with contextlib.closing(StandIn()) as first, contextlib.closing(StandIn()) as second:
+def test_llama_cpp_reuses_only_a_users_own_conversation(tmp_path):
+    with Pair(tmp_path, server=StandIn("llama.cpp")) as pair:
+        def reused(path, texts, headers=None, **fields):
+            turns = [{"role": ("user", "assistant")[n % 2], "content": text} for n, text in enumerate(texts)]
+            body = question(path, **fields) | {"input" if path == RESPONSES else "messages": turns}
+            pair.entry.post(path, json=body, headers=headers).raise_for_status()
+            return pair.server.reused[-1]
+
+        for path, stream in itertools.product(DIALECTS, (False, True)):
+            secret = f"At {path} {stream} Ms Doe has tested positive"
+            assert reused(path, [secret], stream=stream) == 0
+            assert reused(path, [secret], OTHER, stream=stream) == 0
+            assert reused(path, [secret, "One two", "Why?"], stream=stream) > 7
+            assert reused(path, [secret, "One two", "Why?"], OTHER, stream=stream) == 0
+        assert reused(CHAT, [secret + " today"], OTHER, cache_prompt=True) == 0
+        assert reused(CHAT, [secret + " today"], OTHER) > 0
+        assert reused(CHAT, [secret + " today"], OTHER, cache_prompt=False) == 0
+
+
+@pytest.mark.parametrize(("scope", "make", "is_shared"), [("user", "litellm", False), ("site", "vllm", True)])
+def test_expected_cache_hits_follow_the_scope(tmp_path, scope, make, is_shared):
+    with contextlib.closing(StandIn(make)) as first, contextlib.closing(StandIn(make)) as second:
         backend = {"urls": [first.url, second.url]}
         with Pair(tmp_path, model={"promptCache": scope}, backend=backend, server=first) as pair:
             def expects_hit(headers=None):

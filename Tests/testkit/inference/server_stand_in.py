@@ -1,7 +1,8 @@
-"""A stand-in for one inference server, with the habits that real vLLM, Ollama and LiteLLM show in Tests/Servers."""
+"""A stand-in for one inference server, with the habits that real vLLM, Ollama, LiteLLM and llama.cpp show in other tests."""
 
 import contextlib
 import json
+import os
 import socket
 import threading
 from collections.abc import Callable
@@ -15,7 +16,7 @@ USAGE = {"prompt_tokens": 36, "completion_tokens": 8}
 CRASH = {"error": {"message": "EngineCore encountered an issue.", "type": "InternalServerError", "code": 500}}
 MISTAKE = {"error": {"message": "logit_bias contains out-of-vocab token ids.", "type": "BadRequestError", "code": 400}}
 NO_PARSER = '"auto" tool choice requires --enable-auto-tool-choice and --tool-call-parser to be set'
-OWNERS = {"vllm": "vllm", "sglang": "sglang", "ollama": "library", "litellm": "openai"}
+OWNERS = {"vllm": "vllm", "sglang": "sglang", "ollama": "library", "litellm": "openai", "llama.cpp": "llamacpp"}
 
 
 def chunk(text: str, finish: str | None = None) -> dict:
@@ -53,6 +54,9 @@ class StandIn(LoopbackServer):
         self.script: Callable[[Handler, dict], None] | None = None
         #: The bodies of the requests for which it would have generated.
         self.generated: list[dict] = []
+        #: The words of the prompts that llama.cpp has read, and for each how many of them it had cached.
+        self.prompts: list[list[str]] = []
+        self.reused: list[int] = []
         #: The questions of the node's probes, and what answers them. By default they are refused.
         self.probes: list[dict] = []
         self.answer_probe: Callable[[Handler, dict], None] = lambda handler, _: handler.refuse(400, "not probed")
@@ -86,6 +90,16 @@ class StandIn(LoopbackServer):
 
     def location(self, name: str) -> dict:
         return {"remote_host": "https://cloud.invalid:443"} if name.removesuffix(":latest") in self.remote else {}
+
+    def read_prompt(self, body: dict) -> dict:
+        """As llama.cpp: it has no salt, skips the longest beginning from anyone unless told not to, and reports that."""
+        words = f"{body.get('prompt') or [list(message.values()) for message in body['messages']]}".split()
+        earlier = self.prompts if body.get("cache_prompt") is not False else []
+        cached = max((len(os.path.commonprefix([words, other])) for other in earlier), default=0)
+        self.prompts.append(words)
+        self.reused.append(cached)
+        return {"usage": {**USAGE, "prompt_tokens_details": {"cached_tokens": cached}},
+                "timings": {"cache_n": cached, "prompt_n": len(words) - cached}}
 
     def metrics(self) -> str:
         return (f"vllm:num_requests_running {self.running}\nvllm:num_requests_waiting {self.waiting}\n"
@@ -138,7 +152,7 @@ class Handler(JSONHandler):
                 self.answer(200, {"data": [{"owned_by": OWNERS[owner.make], **card} for card in owner.cards]})
             case "vllm", "/metrics":
                 self.send("text/plain", owner.metrics().encode())
-            case ("vllm", "/health") | ("sglang", "/ready"):
+            case ("vllm" | "llama.cpp", "/health") | ("sglang", "/ready"):
                 self.answer(200 if owner.is_ready else 503, {})
             case "sglang" | "litellm", "/health":
                 owner.generated.append({})
@@ -185,11 +199,12 @@ class Handler(JSONHandler):
         owner.idle.discard(self.connection)
         owner.generated.append(body)
         if owner.script:
-            owner.script(self, body)
-        elif body.get("stream"):
-            self.events([chunk("One"), chunk(" two", "stop"), {"choices": [], "usage": USAGE}, "[DONE]"])
+            return owner.script(self, body)
+        report = owner.read_prompt(body) if owner.make == "llama.cpp" else {"usage": USAGE}
+        if body.get("stream"):
+            self.events([chunk("One"), chunk(" two", "stop"), {"choices": [], **report}, "[DONE]"])
         else:
-            self.answer(200, completion())
+            self.answer(200, completion(**report))
 
 
 def report_the_crash(handler):

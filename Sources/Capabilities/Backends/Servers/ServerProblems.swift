@@ -16,8 +16,8 @@ struct ServerProblems {
 
     private var sharedCaches: [NodeProblem] {
         let shared = models.filter { model in
-            let isIgnored = model.variant.state == .running && model.variant.promptCache == .all
-            return model.hasRefusedSalt && model.wantsSalt || isIgnored && demandingPrivateCaches.contains(model.id)
+            guard model.cacheProtection == .unavailable else { return false }
+            return model.hasRefusedSalt || model.variant.state == .running && demandingPrivateCaches.contains(model.id)
         }
         guard !shared.isEmpty else { return [] }
         let what = "all users share the prompt cache of \(shared.map(\.id).sorted().listed): its server takes no cache_salt"

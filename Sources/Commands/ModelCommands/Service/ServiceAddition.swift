@@ -272,7 +272,9 @@ struct ServiceAddition {
     private func sharedCaches(at services: [FoundService]) -> [String] {
         if case .server(let survey?)? = services.first?.kind, survey.keepsCachesPrivate { return [] }
         guard audience.hasSeveralUsers else { return [] }
-        return ["its users share its prompt cache, so they can test what others have asked (see \(ManualPage.security))"]
+        return [
+            "its users share its prompt cache, so its speed can tell them what others have asked (see \(ManualPage.security))"
+        ]
     }
 
     /// A note for each earlier entry that follows the same list.

@@ -53,7 +53,8 @@ extension LocalModel {
         else { return false }
         // A server that selects a model by a name of its own may do so only in chat completions.
         if servers.contains(where: { $0.knowledge.requestName(of: upstreamModel) != nil }) { return false }
-        if route == .messages, messagesRouteDropsSalt || root["max_tokens"]?.integer == 0 { return false }
+        if route == .messages, root["max_tokens"]?.integer == 0 { return false }
+        if route == .messages, servers.contains(where: messagesRouteDropsProtection) { return false }
         // Without a tool parser, vLLM answers a response's tool call as text. With chat completions it says what is missing.
         if root["tools"]?.items?.isEmpty == false, variant.lacks.contains("tools") { return false }
         return NativeSchema.accepts(root, kind)

@@ -70,9 +70,6 @@ public final class LocalModel: Sendable {
         current = Locked(ServedVariant(declared))
     }
 
-    /// Whether its entry keeps prompt caches private, whether or not its server can.
-    package var wantsSalt: Bool { declaration.withLock { $0.promptCache != .all } }
-
     /// What starts the model; nil if nothing can.
     package var lifecycle: (any ServerLifecycle)? {
         guard let lifecycle = installedLifecycle.withLock({ $0 }), lifecycle.manages(self) else { return nil }
@@ -188,7 +185,6 @@ public final class LocalModel: Sendable {
                 if next.repository.value == nil { next.repository = variant.repository }
             }
             next.removeWithdrawn()
-            if !takesSalt(next) { next.promptCache = .all }
             if ServerKinds.named(observed.engine ?? next.engine.value)?.requestGuard == nil { next.shortensPrompts = false }
             guard next != variant else { return false }
             current = ServedVariant(next)

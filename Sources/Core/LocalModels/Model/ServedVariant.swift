@@ -9,9 +9,11 @@ public final class ServedVariant: Sendable {
     public let text: String
     /// The variant's part of a signed record, as JSON members.
     public let recordText: String
+    let cacheProtection: CacheProtection
 
     public init(_ variant: Variant) {
         self.variant = variant
+        cacheProtection = CacheProtection(variant)
         text = variant.text
         var text = TextBuffer()
         text.append(#""model":"#)

@@ -13,7 +13,7 @@ struct LlamaCpp: ServerProfile {
     let readiness: ReadinessRoute? = ReadinessRoute(path: "/health")
     /// The events of its responses lack the indices that clients need, and the last one lacks a reason.
     let trustedRoutes: [TranslatableRequest] = [.message, .tokenCount]
-    let requestRules = RequestRules(prefixStyle: .lastMessage, thoughtField: .reasoningContent)
+    let requestRules = RequestRules(prefixStyle: .lastMessage, thoughtField: .reasoningContent, hasCacheSwitch: true)
     var loader: (any ModelLoading)? { self }
 
     let gauges = LoadGauges(

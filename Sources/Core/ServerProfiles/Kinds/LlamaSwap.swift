@@ -10,6 +10,8 @@ struct LlamaSwap: ServerProfile {
     let loopbackSetting: String? = "--listen 127.0.0.1:8080"
     let checkedVersions: [CheckedVersion] = [.read("v250")]
     let owners = ["llama-swap"]
+    /// Most of its servers are llama.cpp's, and the others ignore the switch.
+    let requestRules = RequestRules(hasCacheSwitch: true)
     var loader: (any ModelLoading)? { self }
 
     func interpret(_ card: inout ModelCard) {

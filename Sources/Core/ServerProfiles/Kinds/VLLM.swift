@@ -19,7 +19,7 @@ struct VLLM: ServerProfile {
         seriesAreRanks: true)
 
     let requestRules = RequestRules(
-        prefixStyle: .fields, thoughtField: .reasoning, takesSalt: true, saltInMessagesSince: [0, 32],
+        prefixStyle: .fields, thoughtField: .reasoning, takesSalt: true, saltSince: [0, 9], saltInMessagesSince: [0, 32],
         countsInEveryChunk: true,
         movesFingerprint: true)
 

@@ -6,7 +6,9 @@ package struct ServerSurvey: Sendable {
     package let kind: String?
     /// Whether it is of a kind that runs models itself.
     package let isEngine: Bool
-    package var keepsCachesPrivate: Bool { ServerKinds.named(kind)?.requestRules.takesSalt == true }
+    package var keepsCachesPrivate: Bool {
+        ServerKinds.named(kind).map { $0.requestRules.takesSalt || $0.requestRules.hasCacheSwitch } ?? false
+    }
     package private(set) var reportsLoad = false
     package private(set) var models: [ListedModel]
 

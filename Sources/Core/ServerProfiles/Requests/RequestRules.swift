@@ -11,8 +11,12 @@ package struct RequestRules: Sendable {
     package var thoughtField: Thought.Field?
     /// Whether it keeps cached prompts apart by `cache_salt`.
     package var takesSalt = false
+    /// The first version that does so.
+    package var saltSince: [Int] = []
     /// The first version that does so on its Messages route too.
     package var saltInMessagesSince: [Int]?
+    /// Whether it reads a prompt anew if `cache_prompt` is false.
+    package var hasCacheSwitch = false
     /// Whether it can report its usage in every chunk of a stream.
     package var countsInEveryChunk = false
     /// Whether it moves its fingerprint to a stream's usage event.

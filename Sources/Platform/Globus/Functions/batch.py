@@ -46,6 +46,8 @@ def meshnode_batch(order: "dict[str, Any]") -> "dict[str, Any]":
     directories: list[str] = own.get("directories") or []
     roots: list[str] = own.get("roots") or directories
     rules: dict[str, list[str]] = own.get("fields") or {}
+    # Others may use the server too. vLLM and SGLang keep cached prompts apart by a salt; llama.cpp can only read each anew.
+    cache_fields = {"cache_salt": os.urandom(32).hex(), "cache_prompt": False}
     began = time.monotonic()
     lock, stopped = threading.Lock(), threading.Event()
     counts = {"lines": 0, "done": 0, "failed": 0, "input_tokens": 0, "output_tokens": 0}
@@ -207,7 +209,11 @@ def meshnode_batch(order: "dict[str, Any]") -> "dict[str, Any]":
         return not is_base64 or "." in address or ":" in address
 
     def check_media(value: Any, is_media: bool = False) -> None:
-        """ValueError if a server could read one of its own files for these messages or content parts."""
+        """ValueError if a server could read one of its own files for these messages or content parts.
+
+        Removes the IDs under which vLLM would keep media for all its users."""
+        if isinstance(value, dict):
+            value.pop("uuid", None)
         if is_media and isinstance(value, str) and names_file(value):
             raise ValueError("the body has media that could be a file of the server; send a data: URL or an https: URL")
         for item in value if isinstance(value, list) else ():
@@ -241,7 +247,7 @@ def meshnode_batch(order: "dict[str, Any]") -> "dict[str, Any]":
             raise ValueError("the url is none that batches can ask")
         if not isinstance(body, dict):
             raise ValueError("the body is no object")
-        return name, url, json.dumps(dict(screen(body), model=model, stream=False)).encode()
+        return name, url, json.dumps(dict(screen(body), model=model, stream=False, **cache_fields)).encode()
 
     def ask(
         server: dict[str, Any], connection: http.client.HTTPConnection, url: str, body: bytes

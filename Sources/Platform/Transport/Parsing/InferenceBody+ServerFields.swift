@@ -2,8 +2,8 @@ import Glibc
 
 /// Applies the rules of `ServerFields` to the few members in which the scan has noticed something.
 extension InferenceBody {
-    /// Maximum number of members that are removed from one body. Only a body that repeats them has more.
-    static let maxRemovals = 64
+    /// Maximum number of members that are removed from one body. Each picture of a conversation may have one.
+    static let maxRemovals = 4096
 
     /// Applies the rule of a top-level member, if it has one. The value is valid JSON.
     @inline(never)
@@ -20,7 +20,7 @@ extension InferenceBody {
             try removeSteeringMembers(of: value, named: name, walker)
         case .parts:
             guard memchr(walker.pointer + value.lowerBound, Int32(UInt8(ascii: "{")), value.count) != nil else { return }
-            try MediaCheck.check(value, walker, field: name)
+            try screenMedia(in: value, walker, field: name)
         case .formMedia: break
         }
     }
@@ -45,6 +45,12 @@ extension InferenceBody {
             throw JSONSyntaxError(refusing: name, MediaCheck.reason, at: part.lowerBound)
         case .formMedia, .parts: break
         }
+    }
+
+    /// Refuses media that could be a server's files, and removes the IDs under which vLLM would keep media for all its users.
+    @inline(never)
+    mutating func screenMedia(in value: Range<Int>, _ walker: JSONWalker, field: String) throws(JSONSyntaxError) {
+        for member in try MediaCheck.check(value, walker, field: field) { try remove(withComma(member, walker), field) }
     }
 
     private mutating func removeSteeringMembers(of value: Range<Int>, named name: String, _ walker: JSONWalker)
@@ -156,15 +162,19 @@ struct MediaCheck {
 
     private var walker: JSONWalker
     private let field: String
+    private var mediaIDs: [Range<Int>] = []
     private var bytes: UnsafeRawBufferPointer { UnsafeRawBufferPointer(start: walker.pointer, count: walker.end) }
 
     /// - Parameter value: valid JSON, which limits the depth of the recursion.
-    @inline(never)
-    static func check(_ value: Range<Int>, _ walker: JSONWalker, field: String) throws(JSONSyntaxError) {
+    /// - Returns: the members named `uuid`.
+    static func check(_ value: Range<Int>, _ walker: JSONWalker, field: String) throws(JSONSyntaxError) -> [Range<Int>] {
         let start = JSONWalker(pointer: walker.pointer, at: value.lowerBound, end: value.upperBound)
         var check = MediaCheck(walker: start, field: field)
         try check.readValue(at: .parts)
+        return check.mediaIDs
     }
+
+    private init(walker: JSONWalker, field: String) { (self.walker, self.field) = (walker, field) }
 
     private mutating func readValue(at place: ServerFields.Place) throws(JSONSyntaxError) {
         switch walker.kind {
@@ -172,7 +182,12 @@ struct MediaCheck {
             var hasMore = try walker.openTopLevelObject()
             while hasMore {
                 let key = try walker.key()
-                try readValue(at: place.place(ofMember: JSONScanner.text(bytes, in: key)))
+                let name = JSONScanner.text(bytes, in: key)
+                try readValue(at: place.place(ofMember: name))
+                // One more than can be removed is enough to refuse the body.
+                if name == "uuid", mediaIDs.count <= InferenceBody.maxRemovals {
+                    mediaIDs.append(key.lowerBound - 1..<walker.at)
+                }
                 hasMore = try walker.nextMember()
             }
         case .array where place != .other: try readElements(at: place)

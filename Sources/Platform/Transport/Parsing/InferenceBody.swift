@@ -33,9 +33,7 @@ public struct InferenceBody: Sendable {
     /// Whether `service_tier` is `flex`, so that the request may yield to others.
     public internal(set) var isFlexible = false
     public internal(set) var user: Range<Int>?
-    public internal(set) var promptCacheKey: Range<Int>?
-    /// The whole value of `cache_salt`, even if it is null.
-    public internal(set) var cacheSalt: Range<Int>?
+    public internal(set) var cacheFields = CacheFields()
     /// The whole value of `prompt`, `messages` or `input`, whichever comes last.
     public internal(set) var prompt: Range<Int>?
     /// The whole values of `tools`, and of `system` or `instructions`.
@@ -76,12 +74,25 @@ public struct InferenceBody: Sendable {
     }
 }
 
+/// Where a body has the fields that steer a server's cache.
+public struct CacheFields: Sendable {
+    /// `prompt_cache_key`, inside its quotes.
+    public var key: Range<Int>?
+    /// The whole values of `cache_salt` and `cache_prompt`, even if they are null.
+    public var salt: Range<Int>?
+    public var reuse: Range<Int>?
+
+    public init() {}
+}
+
 extension InferenceBody {
+    public var promptCacheKey: Range<Int>? { cacheFields.key }
+
     /// The top-level fields that the scanner reads. Each may appear only once.
     public enum Field: UInt8, CaseIterable, Sendable {
         case model, stream, streamOptions, maxTokens, maxCompletionTokens, maxOutputTokens, choices, tools, functions
         case responseFormat, text, logprobs, user, promptCacheKey, prompt, promptEmbeddings, messages, input, serviceTier
-        case outputConfig, truncatePromptTokens, truncation, cacheSalt
+        case outputConfig, truncatePromptTokens, truncation, cacheSalt, cachePrompt
 
         public var name: StaticString {
             switch self {
@@ -108,6 +119,7 @@ extension InferenceBody {
             case .truncatePromptTokens: "truncate_prompt_tokens"
             case .truncation: "truncation"
             case .cacheSalt: "cache_salt"
+            case .cachePrompt: "cache_prompt"
             }
         }
     }
@@ -165,9 +177,10 @@ extension InferenceBody {
                     walker.sawUser = false
                     walker.userMessageEnd = 0
                     if walker.mayNameFile, isScreened, field != .prompt {
-                        try MediaCheck.check(value, walker, field: "\(field.name)")
+                        try body.screenMedia(in: value, walker, field: "\(field.name)")
                     }
-                case .cacheSalt: body.cacheSalt = value
+                case .cacheSalt: body.cacheFields.salt = value
+                case .cachePrompt: body.cacheFields.reuse = value
                 case .streamOptions where kind == .null: body.nullStreamOptions = value
                 default: if kind != .null { try body.record(field, kind, value, walker, bytes) }
                 }
@@ -221,7 +234,9 @@ extension InferenceBody {
         case 10:
             if walker.isWord(key, "max_tokens") { return .maxTokens }
             return walker.isWord(key, "truncation") ? .truncation : walker.isWord(key, "cache_salt") ? .cacheSalt : nil
-        case 12: return walker.isWord(key, "service_tier") ? .serviceTier : nil
+        case 12:
+            if walker.isWord(key, "cache_prompt") { return .cachePrompt }
+            return walker.isWord(key, "service_tier") ? .serviceTier : nil
         case 13:
             if walker.isWord(key, "prompt_embeds") { return .promptEmbeddings }
             return walker.isWord(key, "output_config") ? .outputConfig : nil
@@ -307,8 +322,8 @@ extension InferenceBody {
             // Servers interpret -1 as the full context length.
             truncatedPromptTokens = walker.isWord(value, "-1") ? 0 : try count(field, kind, value, walker, minimum: 0)
         case .truncation: if kind == .string, walker.isWord(inside, "auto") { truncatedPromptTokens = 0 }
-        case .promptCacheKey: if kind == .string { promptCacheKey = inside }
-        case .prompt, .promptEmbeddings, .messages, .input, .cacheSalt: break
+        case .promptCacheKey: if kind == .string { cacheFields.key = inside }
+        case .prompt, .promptEmbeddings, .messages, .input, .cacheSalt, .cachePrompt: break
         }
     }
 
@@ -426,7 +441,7 @@ extension JSONWalker {
         } else if isWord(key, "reasoning") || isWord(key, "reasoning_content") {
             sawThought = true
         }
-        if ServerFields.mayNameFile(self, key: key, value: value) { mayNameFile = true }
+        if ServerFields.mayNameFile(self, key: key, value: value) || isWord(key, "uuid") { mayNameFile = true }
         if isLinkKey(key), isWord(value.prefix(4), "http") { sawLink = true }
         // A file's base64 is far longer than the tokens it becomes.
         guard value.count > InferenceBody.embeddedFileBytes else { return }

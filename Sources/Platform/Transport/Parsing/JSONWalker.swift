@@ -14,7 +14,7 @@ struct JSONWalker {
     var sawAudio = false
     var sawThought = false
     var sawLink = false
-    /// Whether a string that was inspected may name a file, or a key had escapes that could hide one.
+    /// Whether a string that was inspected may name a file or a cached medium, or a key had escapes that could hide one.
     var mayNameFile = false
     var embeddedBytes = 0
     var embeddedFiles = 0
@@ -126,6 +126,7 @@ struct JSONWalker {
                 let start = at
                 try scalar()
                 recorder?.pointee.scalar(start..<at)
+                if watching, isWord(key, "uuid") { mayNameFile = true }
             }
             // 2) The value has ended; close any containers that end with it.
             while true {

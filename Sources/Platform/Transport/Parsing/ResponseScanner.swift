@@ -14,6 +14,8 @@ public struct ResponseScanner: Sendable {
     public private(set) var finish: String?
     /// Whether the response has a member `error`, of any value.
     public private(set) var hasErrorMember = false
+    /// Whether a member may be `CacheEvidence`, since `takeAllClear` was last called.
+    private var sawCacheEvidence = false
     private var stopsAtModelName = false
     /// Whether the next byte belongs to the text of the model's name.
     private var isInModelName = false
@@ -65,6 +67,12 @@ public struct ResponseScanner: Sendable {
 
     public subscript(_ count: Count) -> Int? {
         counts[Int(count.rawValue)] < 0 ? nil : Int(counts[Int(count.rawValue)])
+    }
+
+    /// Whether all since the last call ends outside of an object, and certainly has no `CacheEvidence`.
+    public mutating func takeAllClear() -> Bool {
+        defer { sawCacheEvidence = false }
+        return !sawCacheEvidence && places == 0 && skippedDepth == 0
     }
 
     /// Reads the next part of the response.
@@ -309,10 +317,22 @@ public struct ResponseScanner: Sendable {
         guard expectsValue else {
             if text.equals("error"), place == .root { hasErrorMember = true }
             member = member(named: text)
+            if mayBeCacheEvidence(text) { sawCacheEvidence = true }
             return
         }
         if case .finish = member, let reason = Self.keyword(text) { finish = reason }
         member = .other
+    }
+
+    /// - Parameter name: that of `member`.
+    @inline(__always)
+    private func mayBeCacheEvidence(_ name: UnsafeRawBufferPointer) -> Bool {
+        switch (member, place) {
+        case (.count(let count), _): count == .cached || count == .cacheRead || count == .cacheCreation
+        case (.other, .usage), (.other, .usageDetails): true
+        case (.other, .root), (.other, .envelope): CacheEvidence.isMember(name)
+        default: false
+        }
     }
 
     @inline(__always)

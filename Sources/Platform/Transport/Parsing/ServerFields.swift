@@ -39,6 +39,8 @@ public enum ServerFields {
         (.extensions, ["nvext"]),
         // The place in the server's queue, and the slot or worker whose cache is overwritten.
         (.removed, ["priority", "id_slot", "data_parallel_rank", "routed_dp_rank", "disagg_prefill_dp_rank"]),
+        // llama.cpp would search a cached prompt, which may be another user's, for pieces of this one.
+        (.removed, ["n_cache_reuse"]),
         // Names that all users of a server share.
         (.removed, ["rid", "request_id", "session_id", "bootstrap_port", "bootstrap_room"]),
         // How the model is loaded, and whether the server profiles itself.

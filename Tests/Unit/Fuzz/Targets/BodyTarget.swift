@@ -25,7 +25,7 @@ enum BodyTarget {
             try check(range.map { JSONScanner.text(bytes, in: $0) }, equals: root[name]?.text, "`\(name)` is the server's")
         }
         let prompt = root.pairs?.last { ["prompt", "messages", "input"].contains($0.name) }?.value
-        for (range, value) in [(body.prompt, prompt), (body.cacheSalt, root["cache_salt"])] {
+        for (range, value) in [(body.prompt, prompt), (body.cacheFields.salt, root["cache_salt"])] {
             let found = range.flatMap { try? WireJSON.parse(Array(bytes[$0]), limits: .unlimited) }
             try check(found, equals: value, "a range holds the whole value")
         }

@@ -8,7 +8,7 @@ import Transport
     private let index = PrefixIndex(capacity: 1 << 14, secret: 0x243f_6a88_85a3_08d3)
 
     /// `TEXT` stands for 10,000 tokens, and `FILE` for a picture of 1 MB.
-    private func prefixes(_ fields: String, model: String = "m", sharers: String = "alice") throws -> PromptPrefixes {
+    private func prefixes(_ fields: String, model: String = "m", sharers: UInt64 = 1) throws -> PromptPrefixes {
         let json = "{\(fields)}".replacing("TEXT", with: String(repeating: "abc ", count: 10_000))
             .replacing("FILE", with: "data:image/png;base64," + String(repeating: "AAAA", count: 250_000))
         return try Array(json.utf8).withUnsafeBytes {
@@ -45,7 +45,7 @@ import Transport
     @Test func modelsOwnersSaltsAndInstructionsSeparate() throws {
         let fields = #""input":"TEXT""#
         let others = [
-            try prefixes(fields, model: "n"), try prefixes(fields, sharers: "bob"),
+            try prefixes(fields, model: "n"), try prefixes(fields, sharers: 2),
             try prefixes(fields + #","cache_salt":"s""#),
             try prefixes(fields + #","instructions":"Be brief.""#),
         ]

@@ -79,6 +79,20 @@ private func form(_ parts: (name: String, value: String)...) -> String {
         #expect(outcome(#"{"model":"m","nvext":\#(sent)}"#) == #"{"model":"m","nvext":\#(passed)}"#)
     }
 
+    @Test(arguments: [
+        (#"{"uuid":"a","image_url":{"url":"data:a","uuid":"b"}}"#, #"{"image_url":{"url":"data:a"}}"#),
+        (#"{"image_embeds":"a","uuid":1}"#, #"{"image_embeds":"a"}"#), (#"{"\u0075uid":"a","uuid":"b"}"#, "{}"),
+        (#"{"output":[{"uuid":"a"}],"input":{"uuid":"a"}}"#, #"{"output":[{}],"input":{"uuid":"a"}}"#),
+    ])
+    func mediaLoseTheirIDs(_ sent: String, _ passed: String) {
+        for field in ["messages", "input", "documents"] {
+            func body(_ part: String) -> String {
+                #"{"\#(field)":[{"content":[\#(Array(repeating: part, count: 100).joined(separator: ","))]}]}"#
+            }
+            #expect(outcome(body(sent)) == body(passed))
+        }
+    }
+
     static let mediaParts = [
         #"{"image_url":{"url":"@"}}"#, #"{"type":"input_image","image_url":"@"}"#, #"{"audio_url":"@"}"#,
         #"{"video_url":{"url":"https://a","url":"@"}}"#, #"{"image\u005furl":{"\u0075rl":"@"}}"#, #"{"video":"@"}"#,
