@@ -140,6 +140,7 @@ let package = Package(
         capability("Access", hasSettings: true),
         capability("Backends", hasSettings: true),
         capability("Batches", hasSettings: true),
+        capability("Embeddings"),
         capability("Federation", builtWith: unoptimized),
         capability("FirstAPI"),
         capability("Operations", ["Findings", "Console"]),
@@ -178,7 +179,7 @@ let package = Package(
             name: "MeshNode",
             dependencies: [
                 "Access", "Backends", "Batches", "Federation", "FirstAPI", "Operations", "Quotas", "Replication",
-                "Schedulers",
+                "Schedulers", "Embeddings",
                 "Usage", "UserPage", "DiagnosticCommands", "FederationCommands", "ModelCommands", "StateCommands",
                 "ToolCommands",
             ],

@@ -27,6 +27,7 @@ package struct Registry: Sendable {
     package var resources: [StoredObjectKind: ResourceHandler] = [:]
     /// Nil if nothing runs responses in the background.
     package var backgroundRunner: (any BackgroundRunner)?
+    package var variantKeeper: (any VariantKeeper)?
     /// Returns the tokens that each API key has used since midnight UTC, by its ID.
     package var tokensTodayByKey: @Sendable () async -> [String: Int] = { [:] }
     /// Readiness checks. Each returns why the node is not ready, or nil.

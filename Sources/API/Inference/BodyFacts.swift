@@ -31,6 +31,7 @@ struct BodyFacts {
         }
         self.model = model
         do throws(UnmetRequirement) { try route.check(scan) } catch { throw APIError(error) }
+        if route == .embeddings, scan.kind(of: .input) == .array { try TokenInput.check(bytes) }
         var prompt = route.acceptsLists ? scan.longestPromptTokens(bytes) : scan.estimatedPromptTokens
         // Only the server knows how much of the tool schemas its chat template includes.
         if scan.hasTools, let messages = scan.prompt { prompt = min(prompt, messages.count / 4) }

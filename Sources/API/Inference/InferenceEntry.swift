@@ -68,6 +68,8 @@ extension NodeAPI {
         let routes: ModelRoutes
         /// The estimated token usage.
         let tokens: TokenEstimate
+        /// Set for a request for vectors until it is bound to a variant.
+        let vectorName: String?
     }
 
     /// Returns nil for a group, and if preparing the request would have to wait. Most requests arrive whole and need not.
@@ -118,6 +120,7 @@ extension NodeAPI {
 
     @inline(never)
     func dispatch(_ prepared: Prepared, _ call: Call) async throws(APIError) {
+        if let name = prepared.vectorName { return try await dispatch(prepared, asVectorsOf: name, call) }
         let request = prepared.request
         let prompt = request.needs.promptTokens
         // Take quotas last: they must be settled once taken, and the body may move while another node is queried.
@@ -260,9 +263,6 @@ extension NodeAPI {
         needs.answerTokens = min(
             scan.maxTokens ?? Self.maxEstimatedOutputTokens, typicalTokens ?? scan.maxTokens ?? Self.defaultOutputTokens,
             Self.maxEstimatedOutputTokens)
-        if route == .embeddings, !needs.mayChangeVariant, needs.revision == nil, needs.dtype == nil {
-            needs.variant = routes.embeddingVariant
-        }
         try checkKey(call.caller, model: routes.id)
         let request = InferenceRequest(
             call.inFlight, route: route, body: parsed.body, modelRange: parsed.facts.model, needs: needs, id: call.id,
@@ -296,7 +296,8 @@ extension NodeAPI {
         request.isShared = call.isShared
         if recorder.recordsUsage || meshState.quotas?.isEmpty == false { request.requestUsageEvent(scan, bytes) }
         return Prepared(
-            request: request, routes: routes, tokens: TokenEstimate(scan, route, typicalOutputTokens: typicalTokens))
+            request: request, routes: routes, tokens: TokenEstimate(scan, route, typicalOutputTokens: typicalTokens),
+            vectorName: route.makesVectors ? parsed.vectorName(in: call) : nil)
     }
 
     /// Expected output tokens for a request without a limit. `maxEstimatedOutputTokens` caps limits too high to be meaningful.
@@ -407,6 +408,8 @@ package struct InferenceDraft {
     var filledFields: FilledFields?
     /// Set for a response. The members of a group share it.
     var heartbeat: ResponseHeartbeat?
+    /// The only site that the request's URL allows.
+    package var siteInURL: String?
     /// Transformations applied to the response.
     package var rewriters: [any ResponseRewriter] = []
     /// The dialect of the response, including server errors; nil for that of the call's route.

@@ -136,6 +136,12 @@ package final class Replicas: Sendable {
         return await atEachReplica { await self.push(to: $0) ? true : nil }.away
     }
 
+    /// Shares this node's changes, and then fetches those of all replicas that it can reach.
+    package func exchangeChanges() async {
+        _ = await shareChanges()
+        _ = await atEachReplica { await self.sync.pull(from: self.peer($0)) }
+    }
+
     func push(to node: NodeID) async -> Bool {
         let start = await awaitStores()
         let pushed = members.withLock { $0.byNode[node]?.pushed } ?? start

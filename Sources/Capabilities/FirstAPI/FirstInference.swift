@@ -132,6 +132,7 @@ extension FirstCapability {
         try draft.narrow(at: api) { (terms) throws(APIError) in
             try terms.tie(to: site, because: "the URL names the cluster \(place.cluster)")
         }
+        draft.siteInURL = site
         var needs = draft.needs
         // A form's model is read later; routing then detects if the cluster lacks it.
         guard let model else { return }

@@ -104,6 +104,9 @@ public enum InferenceRoute: UInt8, CaseIterable, Sendable {
     /// Whether the route compares a query with each of a list of texts.
     public var pairsTexts: Bool { self == .rerank || self == .score }
 
+    /// Whether it returns vectors, of which those of two models must never be mixed.
+    public var makesVectors: Bool { self == .embeddings || self == .pooling }
+
     /// Whether a client can ask for vectors as bytes instead of JSON.
     public var mayRespondWithBytes: Bool { self == .embeddings || self == .pooling }
 

@@ -55,6 +55,7 @@ package struct ClientTarget: Sendable {
     package var context: Int { contextTokens ?? Self.assumedContextTokens }
     /// Maximum output tokens that a client may request. The rest of the context is left for its input.
     var maxOutputTokens: Int { min(32_000, context / 4) }
+    var onlyEmbeds: Bool { capabilities.contains("embeddings") && !capabilities.contains("chat") }
     var acceptsImages: Bool { capabilities.contains("images") }
 
     /// The user's folder for configurations (XDG Base Directory Specification).
@@ -135,6 +136,8 @@ package struct Client: Sendable {
     /// The name on the command line.
     package var name: String
     package var api: API
+    /// Whether it can also be set up for a model that only makes embeddings.
+    var takesEmbedders = false
     /// Whether the client requires tool calling.
     package var needsTools = false
     /// Minimum context length that leaves room beside the client's own instructions, in tokens.
@@ -152,6 +155,9 @@ package struct Client: Sendable {
     var keyVariable = ClientKey.variable
     /// The command that starts it.
     package var start: @Sendable (ClientTarget) -> String = { _ in "" }
+
+    /// Whether it is set up to make embeddings, and not to chat.
+    package func embeds(with target: ClientTarget) -> Bool { takesEmbedders && target.onlyEmbeds }
 
     package static func named(_ name: String) -> Client? { all.first { $0.name == name } }
 }
@@ -339,20 +345,23 @@ extension Client {
     // MARK: Libraries
 
     private static let langChain = Client(
-        name: "langchain", api: .chat,
+        name: "langchain", api: .chat, takesEmbedders: true,
         code: { target in
-            """
-            import os
+            let type = target.onlyEmbeds ? "OpenAIEmbeddings" : "ChatOpenAI"
+            // By default it sends OpenAI's token numbers, and more texts at once than some servers take.
+            let options = target.onlyEmbeds ? "\n    check_embedding_ctx_length=False,\n    chunk_size=32," : ""
+            return """
+                import os
 
-            from langchain_openai import ChatOpenAI
+                from langchain_openai import \(type)
 
-            model = ChatOpenAI(
-                model=\(Quoting.json(target.model)),
-                base_url=\(Quoting.json(target.api)),
-                api_key=os.environ["\(keyVariable)"],
-            )
+                model = \(type)(
+                    model=\(Quoting.json(target.model)),
+                    base_url=\(Quoting.json(target.api)),
+                    api_key=os.environ["\(keyVariable)"],\(options)
+                )
 
-            """
+                """
         })
 
     static let openAI = Client(
@@ -405,6 +414,7 @@ extension Client {
 extension Client {
     /// Warnings about what will not work, or will behave unexpectedly.
     package func warnings(_ target: ClientTarget) -> [String] {
+        guard !embeds(with: target) else { return [] }
         var warnings: [String] = []
         if let context = target.contextTokens {
             if context < minContextTokens {

@@ -3,6 +3,7 @@ import Access
 import Backends
 import Batches
 import Configuration
+import Embeddings
 import Federation
 import FirstAPI
 import NodeCore
@@ -43,6 +44,7 @@ struct CapabilityList: Sendable {
             QuotasCapability(node: node, service: parts.quotas),
             backends,
             jobs,
+            try EmbeddingsCapability(node),
             UsageCapability(node, parts.recorder),
             BatchesCapability(node),
             FirstCapability(node: node, siteBatches: parts.siteBatches()),

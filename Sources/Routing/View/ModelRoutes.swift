@@ -20,8 +20,6 @@ public final class ModelRoutes: Sendable {
     public let directs: [DirectRoute]
     /// The longest context of any variant in tokens, or `Int.max` if one is unknown.
     let longestContext: Int
-    /// The default variant for embeddings: that of this node's site, or else of the first site by name.
-    public let embeddingVariant: VariantBinding?
     /// Whether any site has scheduled the model's retirement or has retired it.
     public let isRetiring: Bool
     /// The model of which this is an adapter at every site, if any.
@@ -47,9 +45,6 @@ public final class ModelRoutes: Sendable {
         unreliable = Capabilities(candidates.map(\.variant.unreliableCapabilities))
         isRestricted = candidates.allSatisfy(\.variant.isRestricted)
         longestContext = candidates.lazy.map(\.maxContextTokens).max() ?? 0
-        let embedders = candidates.filter { $0.usableCapabilities.contains(.embeddings) }
-        let embedder = embedders.first { !$0.isRemote } ?? embedders.min { $0.node.siteName < $1.node.siteName }
-        embeddingVariant = embedder.map { VariantBinding($0.weights, .same) }
         let parent = candidates.first?.variant.parent
         self.parent = candidates.allSatisfy { $0.variant.parent == parent } ? parent : nil
         isScaled = self.parent != nil || candidates.contains { $0.isOwn && $0.variant.start?.sites.isEmpty == false }

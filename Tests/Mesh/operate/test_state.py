@@ -20,7 +20,7 @@ from testkit.rigs.place import Place
 from testkit.standalone import STANDALONE
 
 DATABASES = {"audit.db", "blocks.db", "keys.db", "mesh.db", "names.db", "provenance.db", "receipts.db", "usage.db",
-             "users.db"}
+             "users.db", "variants.db"}
 
 
 @pytest.fixture

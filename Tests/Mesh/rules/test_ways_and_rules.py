@@ -25,7 +25,7 @@ OTHER_ROUTES = {
     "Models, and who may use them": """
         GET /v1/models, GET /v1/models/{id}, GET /v1/codex/models, GET /federated/v1/{path}, GET /deployments/{path},
         GET /v1/policy, GET /mesh/policy, GET /mesh/route, GET /mesh/catalog, GET /mesh/load, POST /mesh/pin,
-        POST /mesh/stop, POST /mesh/probe""",
+        POST /mesh/stop, POST /mesh/probe, POST /mesh/variant""",
     "Who used which model": """
         GET /v1/quotas, GET /v1/usage, GET /v1/usage/failures, GET /v1/provenance/{id}, GET /mesh/quotas,
         GET /mesh/usage, GET /mesh/usage/disputes, GET /mesh/usage/statements, GET /mesh/failures, GET /mesh/receipts,

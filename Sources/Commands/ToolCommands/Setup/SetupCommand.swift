@@ -65,7 +65,12 @@ package enum SetupCommand {
         // Test first, so that a working client is not pointed at a model that does not respond.
         let node = try NodeClient(node: user.node, token: key, timeoutSeconds: ToolCallProbe.timeoutSeconds)
         let outcome: ToolCallProbe.Outcome
-        do throws(CommandFailure) { outcome = try ToolCallProbe(api: client.api, model: name).send(to: node) } catch {
+        do throws(CommandFailure) {
+            outcome =
+                if client.embeds(with: target) { try node.embedTestText(model: name) } else {
+                    try ToolCallProbe(api: client.api, model: name).send(to: node)
+                }
+        } catch {
             webUI?.revokeIfNew(key, target)
             throw error
         }
@@ -84,7 +89,9 @@ package enum SetupCommand {
     ) throws(CommandFailure) {
         let name = target.model
         let place = outcome.site.map { " at \(Quoting.cut($0))" } ?? ""
-        if outcome.didCallTool {
+        if client.embeds(with: target) {
+            Output.write("\(name)\(place) makes embeddings\n")
+        } else if outcome.didCallTool {
             Output.write("\(name)\(place) called a tool when asked to\n")
         } else if client.needsTools {
             throw CommandFailure(
@@ -145,6 +152,11 @@ package enum SetupCommand {
 extension NodeClient {
     func model(named name: String) throws(CommandFailure) -> ModelsResponse.Model {
         try decode(ModelsResponse.Model.self, get("/v1/models/\(percentEncoded(name))"))
+    }
+
+    fileprivate func embedTestText(model: String) throws(CommandFailure) -> ToolCallProbe.Outcome {
+        _ = try post("/v1/embeddings", ["model": model, "input": "Hello."])
+        return ToolCallProbe.Outcome(didCallTool: false, didRefuseTools: false, site: nil)
     }
 }
 

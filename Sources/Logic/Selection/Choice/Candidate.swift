@@ -131,8 +131,7 @@ public enum Exclusion: Hashable, Sendable, CustomStringConvertible {
         case .contextTooShort(let has, let needs): "its context length is \(has) tokens, the request needs about \(needs)"
         case .otherRevision(let found): "its revision is \(found ?? "unknown")"
         case .otherDtype(let found): "its dtype is \(found ?? "unknown")"
-        case .otherVariant:
-            "it has another variant, whose embeddings must not be mixed with the default variant's (Mesh-Require: variant=any allows it)"
+        case .otherVariant: "it is not known to have the request's variant"
         case .endsTooSoon(let left, let needed):
             "its job ends in \(Int(min(left, 1e6))) s, the request would take about \(Int(min(needed, 1e6).rounded(.up))) s"
         case .notPinned: "the model's routing policy names other sites"
