@@ -40,8 +40,10 @@ public struct LocalQuota: Sendable {
     /// The current usage; nil if nothing counts in the current window.
     public func report(wall: UInt64) -> QuotaReport? { QuotaReport(account, wall: wall) }
 
-    /// What to save of the windows that had not ended at a time.
-    public func counts(since wall: UInt64) -> [QuotaSnapshot.Count] { account.counts(since: wall) }
+    /// What to save of the windows that had not ended at `certain`.
+    public func counts(since certain: UInt64, wall: UInt64) -> [QuotaSnapshot.Count] {
+        account.counts(since: certain, now: wall)
+    }
 
     /// - Parameter wall: when the count was saved.
     public mutating func remember(_ count: QuotaSnapshot.Count, wall: UInt64) {

@@ -244,14 +244,15 @@ struct QuotaAccount: Sendable {
             borrowers: borrowers.snapshot)
     }
 
-    /// The counts of the windows that had not ended at a time. That of the account's own window is last.
-    func counts(since wall: UInt64) -> [QuotaSnapshot.Count] {
-        let first = quota.key.window.number(at: wall)
-        let left = leftWindows.all.filter { $0.window >= first }.map {
+    /// What to save at the time `now`: the counts of the windows that had not ended at `certain`. That of the present window is last.
+    func counts(since certain: UInt64, now: UInt64) -> [QuotaSnapshot.Count] {
+        var present = self
+        present.update(limit: quota.limit, now: now)
+        let first = quota.key.window.number(at: certain)
+        let left = present.leftWindows.all.filter { $0.window >= first }.map {
             QuotaSnapshot.Count(quota: quota, window: $0.window, taken: $0.taken, borrowed: $0.borrowed, lent: $0.lent)
         }
-        let isUsed = !use.isEmpty || lentAhead > 0
-        return isUsed && window >= first ? left + [snapshot] : left
+        return present.use.isEmpty && present.lentAhead == 0 ? left : left + [present.snapshot]
     }
 
     mutating func restore(_ count: QuotaSnapshot.Count) {

@@ -399,7 +399,7 @@ extension QuotaMachine {
     ///   - certain: the time that has certainly come, if the clock may be ahead. Windows that end after it are included.
     public func memory(isComplete: Bool = false, wall: UInt64, certain: UInt64? = nil) -> QuotaSnapshot {
         let counts = accounts.accounts.filter { isComplete || $0.quota.key.window == .day }
-            .flatMap { $0.counts(since: certain ?? wall) }
+            .flatMap { $0.counts(since: certain ?? wall, now: wall) }
         return QuotaSnapshot(
             at: wall, isComplete: isComplete, members: members.snapshot(now: now), barred: members.excludedWindowPairs,
             counts: counts)

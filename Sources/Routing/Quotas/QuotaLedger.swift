@@ -104,7 +104,9 @@ public final class QuotaLedger: Sendable {
         // A count is deleted like other data: not because of a leap of the clock.
         let certain = Retention.milliseconds(wall)
         var memory = shared.read { $0.memory(isComplete: isComplete, wall: wall, certain: certain) }
-        memory.counts += locals.flatMap { $0.counts(since: certain) }.filter { isComplete || $0.quota.key.window != .minute }
+        memory.counts += locals.flatMap { $0.counts(since: certain, wall: wall) }.filter {
+            isComplete || $0.quota.key.window != .minute
+        }
         let usedMonths = months.all(wall: wall).filter { $0.isUsed(since: certain) }
         memory.months = usedMonths.isEmpty ? nil : usedMonths
         return memory
@@ -264,7 +266,9 @@ final class LocalCount: Sendable {
 
     func report(wall: UInt64) -> QuotaReport? { quota.withLock { $0.report(wall: wall) } }
 
-    func counts(since wall: UInt64) -> [QuotaSnapshot.Count] { quota.withLock { $0.counts(since: wall) } }
+    func counts(since certain: UInt64, wall: UInt64) -> [QuotaSnapshot.Count] {
+        quota.withLock { $0.counts(since: certain, wall: wall) }
+    }
 
     func remember(_ count: QuotaSnapshot.Count, wall: UInt64) { quota.withLock { $0.remember(count, wall: wall) } }
 }
