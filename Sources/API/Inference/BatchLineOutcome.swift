@@ -60,6 +60,13 @@ package final class BatchLineAttempt {
     package internal(set) var inheritedLabel = DataLabel()
     /// The defaults of a model group that were added to the line, as a JSON object.
     package internal(set) var addedDefaults = "{}"
+    /// Whether the batch keeps one variant, and which, once a line has been answered.
+    package var keepsVariant = false
+    package var keptVariant: KeptVariant?
+    /// Where the line was routed, if its batch keeps one variant.
+    var routes: ModelRoutes?
+    /// Whether servers have failed any of the batch's attempts in this run.
+    package var followsFailure = false
     /// What the router begins with.
     private(set) var history = AttemptHistory.initial
     private let attemptsLeft: Int

@@ -168,7 +168,7 @@ extension NodeAPI {
         return try successor(of: routes.id, at: nil)
     }
 
-    private func usableOffers(_ offers: [Candidate], for needs: RequestNeeds) -> [Candidate] {
+    func usableOffers(_ offers: [Candidate], for needs: RequestNeeds) -> [Candidate] {
         offers.filter {
             needs.sites?.contains($0.node.siteName) ?? true && meshState.choice.policyExclusion(of: $0, for: needs) == nil
         }

@@ -131,9 +131,11 @@ struct BatchDriver: Sendable {
         publishProgress()
     }
 
-    /// The nodes that run the batch's model now.
+    /// The nodes that run the batch's model now, in the variant that it keeps.
     private var runningCandidates: [Candidate] {
-        job.currentRoutes(at: api)?.candidates.filter { $0.state == .running } ?? []
+        let kept = job.keptVariant
+        let candidates = job.currentRoutes(at: api)?.candidates ?? []
+        return candidates.filter { $0.state == .running && kept?.admits($0.weights) != false }
     }
 
     private var slots: Int { runningCandidates.reduce(0) { $0 + $1.load.sample().slots } }
@@ -141,9 +143,12 @@ struct BatchDriver: Sendable {
     /// Lines that wait for a model to start report nothing meanwhile.
     private var outage: BatchWait? {
         guard runningCandidates.isEmpty else { return nil }
-        let coming = job.currentRoutes(at: api)?.candidates.first {
-            $0.state == .starting || $0.state == .queued
+        let candidates = job.currentRoutes(at: api)?.candidates ?? []
+        let kept = job.keptVariant
+        if let kept, let other = candidates.first(where: { $0.state == .running }) {
+            return BatchWait(.outage, kept.absence(beside: other.variant.id))
         }
+        let coming = candidates.first { $0.state == .starting || $0.state == .queued }
         let start = coming.map { "; \($0.node.siteName) is starting it" } ?? ""
         return BatchWait(.outage, "no site is currently running \(job.state.model ?? "the model")\(start)")
     }

@@ -242,6 +242,7 @@ extension BatchJob {
             let tokensPerSecond = speed?.perSecond { $0.sites[name]?.output ?? 0 }
             return BatchProgress.Site(site: name, lines: site.lines, tokensPerSecond: tokensPerSecond ?? 0)
         }
+        progress.variant = keptVariant?.text
         progress.waiting = wait.map { BatchProgress.Wait(code: $0.cause.rawValue, message: $0.message) }
         return progress
     }

@@ -87,6 +87,8 @@ final class BatchRun: Sendable {
         var diskObstacle: BatchWait?
         /// Whether an attempt has met `obstacle` since the run began or was resumed.
         var hasMetObstacle = false
+        /// Whether servers have failed an attempt, or could not be reached.
+        var hasFailedAttempt = false
         /// Whether the batch is reported as waiting.
         var isWaiting = false
         /// The number of lines without a result. `done` holds the others.
@@ -306,6 +308,7 @@ final class BatchRun: Sendable {
             state.limiter.recordRejection(now: now)
             state.ready.append(work)
         case .outage:
+            state.hasFailedAttempt = true
             state.limiter.recordFailure(sentAt: sentAt, now: now)
             state.ready.append(work)
         case .rateLimited(let seconds):
@@ -320,6 +323,7 @@ final class BatchRun: Sendable {
             state.ready.append(work)
         case .answered, .failed, .broken:
             let line = work.position.line
+            state.hasFailedAttempt = true
             state.textBytes -= work.text.count
             state.failures.recordFailures(ending.failures, of: line, sentAt: sentAt)
             // A line that is known to fail says nothing about the sites.
@@ -338,9 +342,11 @@ final class BatchRun: Sendable {
         let (count, mayFail, hasAnswers, isConvicted) = state.withLock {
             ($0.failures.count(of: line), $0.failures.blames(line), $0.tally.completed > 0, $0.convicted.contains(line))
         }
-        return BatchLineAttempt(
+        let attempt = BatchLineAttempt(
             attemptsLeft: LineFailures.maxAttempts - count, mayFail: mayFail, hasAnswers: hasAnswers,
             didBothCopiesCrash: isConvicted)
+        attempt.followsFailure = state.withLock { $0.hasFailedAttempt }
+        return attempt
     }
 
     /// Why the batch makes no progress; nil if it does, or its lines are merely slow.

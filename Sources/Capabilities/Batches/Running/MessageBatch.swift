@@ -65,7 +65,9 @@ struct MessageBatch {
             let error = WireValue.members(["type": .string("api_error"), "message": message])
             result = errored(.members(["type": .string("error"), "error": error]))
         }
-        return WireValue.members(["custom_id": parsed["custom_id"] ?? .null, "result": result]).json + [10]
+        var converted = WireValue.members(["custom_id": parsed["custom_id"] ?? .null, "result": result])
+        if let origin = parsed["response"]?["mesh"] { converted = converted.with("mesh", origin) }
+        return converted.json + [10]
     }
 
     private static func errored(_ error: WireValue) -> WireValue { .members(["type": .string("errored"), "error": error]) }

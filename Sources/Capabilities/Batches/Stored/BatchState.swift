@@ -1,3 +1,4 @@
+import API
 import APITypes
 import Storage
 
@@ -12,6 +13,8 @@ struct BatchState: Codable, Sendable, Equatable {
     var model: String?
     /// The site whose files its tasks name. They never run at another.
     var tiedSite: String?
+    /// What has answered so far, by the model's name in the lines; nil before the first answer, and if the user allows any variant.
+    var variants: [String: KeptVariant]?
     /// The label of the stored responses that its lines have used, if they had one.
     var inheritedLabel: DataLabel?
     /// Number of requests without a result when the batch expired; nil if it has not expired.

@@ -104,7 +104,8 @@ actor BatchStore {
         let batch = BatchDirectory(path: path(manifest.id))
         let state = try batch.state().state
         let current = state.status.isFinal ? nil : owned[manifest.id]?.segment
-        guard let table = manifest.table, state.status.isFinal || current != nil else { return nil }
+        guard var table = manifest.table, state.status.isFinal || current != nil else { return nil }
+        table.keptVariant = manifest.keptVariant(for: table.task.model, in: state)
         let parts = batch.results(state.segments + (current.map { [$0] } ?? []))
         let cached = tableResults.firstIndex { $0.batch == manifest.id }
         var results =

@@ -29,6 +29,8 @@ struct BatchTable: Codable, Sendable, Equatable {
     var version: String?
     var chain: QuestionChain?
     var filter: RowFilter?
+    /// What has given the answers so far, and so must give the others.
+    var keptVariant: KeptVariant?
 
     struct SourceFile: Codable, Sendable, Equatable {
         var name: String

@@ -49,6 +49,7 @@ extension BatchTable {
         next.header += columns
         next.filter = nil
         next.earlierSettings = nil
+        next.keptVariant = nil
         // Nodes of 0.4.0 know no chain. This makes them write its answers as text, never as formulas.
         next.isFromRecords = true
         return next

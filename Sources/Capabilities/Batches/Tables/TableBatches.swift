@@ -58,6 +58,7 @@ extension BatchesCapability {
     func retryTable(_ call: HTTPCall) async throws(APIError) {
         let body = try await call.body(limit: CreateBatchRequest.maxBytes)
         var terms = try api.terms(of: call)
+        let allowsAnyVariant = terms.conditions.mayChangeVariant
         let first = try await tablePage(at: 0, call)
         try terms.narrow(by: try RequestConditions(fields: first.fields))
         let source = try batchID(inPathOf: call).storingNode
@@ -68,6 +69,7 @@ extension BatchesCapability {
         var table = first.table
         let settingsIndex = table.keepSettings()
         if !body.isEmpty { try table.task.change(by: try CreateBatchRequest.object(body)) }
+        if allowsAnyVariant || table.task.model != first.table.task.model { table.keptVariant = nil }
         var manifest = try manifest(of: CreateBatchRequest(.chat, in: StoredObjectID(.file, at: meshState.me)), terms, call)
         manifest.metadata = first.metadata
         let rows = RetriedTable(settingsIndex: settingsIndex) { (position) async throws(APIError) in

@@ -94,8 +94,9 @@ extension WaitList.Destination {
         // A group stands for all its members.
         let routes = api.currentRoutes(of: Self.withoutSite(name, needs), for: needs.user) ?? chosen
         isGroup = api.isGroup(routes.id, for: needs.user)
+        let kept = job.keptVariant
         let allowed = routes.candidates.filter {
-            needs.sites?.contains($0.node.siteName) ?? true
+            needs.sites?.contains($0.node.siteName) ?? true && kept?.admits($0.weights) != false
                 && api.meshState.choice.policyExclusion(of: $0, for: needs) == nil
         }
         model = routes.id

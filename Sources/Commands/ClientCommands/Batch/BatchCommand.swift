@@ -90,6 +90,7 @@ package enum BatchCommand {
         request.timeoutSeconds = tableTimeoutSeconds
         request.fields.append((name: "Content-Type", value: "application/json"))
         request.fields += (invocation.list(.dataClass) ?? []).map { (name: "Mesh-Data-Class", value: $0) }
+        if invocation.flag(.anyVariant) { request.fields.append((name: "Mesh-Require", value: "variant=any")) }
         if let project = invocation.text(.project) { request.fields.append((name: "OpenAI-Project", value: project)) }
         let response = try client.send(request)
         guard (200..<300).contains(response.status) else {

@@ -130,7 +130,9 @@ extension CommandSpecification {
                 + "request per line, in OpenAI's batch format; see \(ManualPage.batches). "
                 + "Several files are the parts of one table.",
             positionals: [batchInput], lastRepeats: true,
-            options: OptionSpecification.tableOptions + [.dataClass, .project, .batchEndpoint, .batchMetadata, .watch]
+            options: OptionSpecification.tableOptions + [
+                .anyVariant, .dataClass, .project, .batchEndpoint, .batchMetadata, .watch,
+            ]
                 + clientOptions),
         CommandSpecification(
             name: .batchStatus, summary: "show a batch's progress, and for a table its question", positionals: [batch],
@@ -153,14 +155,15 @@ extension CommandSpecification {
         CommandSpecification(
             name: .batchRetry, summary: "run a table's failed rows again",
             discussion: "Prints the id of a new batch, whose table also has the earlier answers.", positionals: [batch],
-            options: [.tableModel] + OptionSpecification.sampling.map(\.option) + [.watch] + clientOptions),
+            options: [.tableModel] + OptionSpecification.sampling.map(\.option) + [.anyVariant, .watch] + clientOptions),
         CommandSpecification(
             name: .batchAsk, summary: "ask a new question about the table of an earlier batch",
             discussion:
                 "Prints the id of a new batch. That batch has the earlier rows, answers and data label, but not the earlier options. "
                 + "The first question's answer becomes the column answer_1, for --prompt and --where.",
             positionals: [batch],
-            options: OptionSpecification.questionOptions + [.firstRows, .dataClass, .project, .watch] + clientOptions),
+            options: OptionSpecification.questionOptions + [.firstRows, .anyVariant, .dataClass, .project, .watch]
+                + clientOptions),
         CommandSpecification(
             name: .batchDelete, summary: "delete a batch that has ended, with its results",
             discussion: "Batches that batch ask has made from it keep their own copy of the rows and answers.",

@@ -39,6 +39,9 @@ extension OptionSpecification {
     package static let firstRows = OptionSpecification(
         name: "--first-rows", value: .integer(1...10_000_000), placeholder: "N", summary: "try only this many rows")
 
+    package static let anyVariant = OptionSpecification(
+        name: "--any-variant", value: .flag, summary: "let different variants of the model answer")
+
     /// How the file is read, each with the member of `table` that it sets.
     package static let reading: [(field: String, option: OptionSpecification)] = [
         ("format", tableFormat), ("encoding", tableEncoding), ("quotes", tableQuotes), ("header_row", headerRow),

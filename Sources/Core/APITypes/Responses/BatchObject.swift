@@ -151,6 +151,8 @@ package struct BatchProgress: Codable, Sendable {
     package var linesPerSecond = 0.0
     package var etaSeconds: Double?
     package var sites: [Site] = []
+    /// The variant that the batch keeps, as in `X-Mesh-Variant`.
+    package var variant: String?
     package var waiting: Wait?
 
     package init() {}
