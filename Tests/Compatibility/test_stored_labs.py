@@ -91,7 +91,7 @@ def test_week_long_certificates_are_replaced_at_once(year: StoredYear):
     for lab in year.labs:
         year.start(lab)
     for lab in year.labs:
-        wait_for(f"{lab.name} renews", lambda lab=lab: call(lab, "/mesh/federation").json()["self"]["renewals"], SECONDS)
+        wait_for("it renews", lambda lab=lab: call(lab, "/mesh/federation").json()["self"]["renewals"], SECONDS)
     year.founder.stop()
     year.set_days(26)
     assert [finding for finding in findings(year.member) if finding["name"] == "certificate"] == []

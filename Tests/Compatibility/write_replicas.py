@@ -132,7 +132,8 @@ def write_site(addresses: dict[str, str], issuer: IssuerStub, vllm: StandIn) -> 
         first = stack.enter_context(contextlib.closing(configured("r1", settings, cluster)))
         write_former_name(first, addresses["server"])
         invitation = first.command("olga", "federation", "invite", SITE, "--add-nodes")
-        command("federation", "join", invitation, "--offer-models", "--directory", FOLDER / "r2", *options("r2", addresses))
+        command("federation", "join", invitation, "--offer-models", "--directory", FOLDER / "r2",
+                *options("r2", addresses))
         settings["models"].append({"id": REMOTE_MODEL, "backend": backend(addresses["server"])})
         second = stack.enter_context(contextlib.closing(configured("r2", settings, cluster)))
         second.start(PROGRAM)

@@ -6,8 +6,8 @@ import json
 import pathlib
 
 from cryptography.hazmat.primitives import serialization
-from federation.test_trust import is_accepted
 
+from federation.test_trust import is_accepted
 from testkit.certificates import Authority, Identity
 from testkit.processes import wait_for
 from testkit.rigs.job_sites import OPERATOR, SECONDS, Node, model

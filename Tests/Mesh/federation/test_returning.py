@@ -56,7 +56,7 @@ def patient_status(site: Site, model: str) -> int:
     return wait_for(f"a final answer for {model}", final, SECONDS).status_code
 
 
-def test_members_outlast_their_only_authority_for_26_days(tmp_path: pathlib.Path, server: str, home: Site, member: Site):
+def test_members_outlast_their_only_authority(tmp_path: pathlib.Path, server: str, home: Site, member: Site):
     assert "registration authority" not in home.ask("status"), "no other node depends on it yet"
     with Site(tmp_path, "third", server, home) as third:
         member.start().await_model("m@home")
