@@ -79,7 +79,8 @@ def run(work, beside, tmp_path: pathlib.Path):
         running: Worker = work("batch.py", "meshnode_batch", {
             "model_params": {"input_file": str(source), "model": "served", **named}, "batch_id": "b", "username": username,
             "meshnode": {"version": 1, "directories": directories, "roots": roots, "server": {"url": beside.url},
-                         "callback": {"url": f"{beside.url}/report", "token": "secret"}, "fields": {"parts": ["messages"]}}},
+                         "callback": {"url": f"{beside.url}/report", "token": "secret"},
+                         "fields": {"parts": ["messages"]}}},
             environment={"MESHNODE_BATCH_CONCURRENCY": "3", **(environment or {})}, **worker)
         return running.result()
 

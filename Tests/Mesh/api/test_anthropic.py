@@ -1,4 +1,4 @@
-"""Anthropic's SDK against each of three nodes: in front of servers that have chat completions only, and of one that has its API."""
+"""Anthropic's SDK against each of three nodes: in front of stand-ins with chat completions only, and of llama.cpp."""
 
 import asyncio
 import json
@@ -215,12 +215,12 @@ def test_broken_stream(claude: anthropic.Anthropic, fault: str):
     assert broken.value.type == "mesh_stream_interrupted"
 
 
-def test_a_server_that_has_the_route(real_mesh: Mesh, site: str):
+def test_a_real_server(real_mesh: Mesh, site: str):
     claude = client(real_mesh, real_mesh.node(site))
     question = dict(model=REAL_MODEL, messages=[{"role": "user", "content": "Name the capital of France."}])
     answer = claude.messages.create(max_tokens=40, extra_body={"temperature": 0}, **question)
     assert "Paris" in answer.content[0].text
-    assert "system_fingerprint" not in answer.model_extra, "it was translated"
+    assert "system_fingerprint" in answer.model_extra, "llama.cpp's own route would drop cache_prompt"
     with claude.messages.stream(max_tokens=40, extra_body={"temperature": 0}, **question) as stream:
         assert "Paris" in stream.get_final_text()
     assert claude.messages.count_tokens(**question).input_tokens > 5

@@ -60,7 +60,8 @@ def test_the_cache_serves_only_a_users_own_conversation(real_mesh: Mesh, real_se
 
     def skipped_tokens(role: str, turns: list[dict]) -> float:
         before = tokens_read()
-        answer = real_mesh.chat("alpha", f"{REAL_MODEL}@beta", role=role, messages=turns, max_tokens=1, cache_prompt=True)
+        answer = real_mesh.chat(
+            "alpha", f"{REAL_MODEL}@beta", role=role, messages=turns, max_tokens=1, cache_prompt=True)
         assert not re.search("cache|timings", answer.raise_for_status().text), answer.text
         return answer.json()["usage"]["prompt_tokens"] - (tokens_read() - before)
 

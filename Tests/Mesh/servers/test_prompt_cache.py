@@ -1,4 +1,4 @@
-"""What keeps users' prompts apart in a server's cache. Tests/Servers shows the effect on vLLM, and test_real_model.py on llama.cpp."""
+"""What keeps users' prompts apart in a server's cache. Tests/Servers and test_real_model.py show the effect."""
 
 import contextlib
 import itertools

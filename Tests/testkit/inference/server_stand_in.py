@@ -1,4 +1,4 @@
-"""A stand-in for one inference server, with the habits that real vLLM, Ollama, LiteLLM and llama.cpp show in other tests."""
+"""A stand-in for one inference server, with the habits of real vLLM, Ollama, LiteLLM and llama.cpp."""
 
 import contextlib
 import json
@@ -92,7 +92,7 @@ class StandIn(LoopbackServer):
         return {"remote_host": "https://cloud.invalid:443"} if name.removesuffix(":latest") in self.remote else {}
 
     def read_prompt(self, body: dict) -> dict:
-        """As llama.cpp: it has no salt, skips the longest beginning from anyone unless told not to, and reports that."""
+        """As llama.cpp: it skips the longest beginning from anyone unless told not to, and reports that."""
         words = f"{body.get('prompt') or [list(message.values()) for message in body['messages']]}".split()
         earlier = self.prompts if body.get("cache_prompt") is not False else []
         cached = max((len(os.path.commonprefix([words, other])) for other in earlier), default=0)
