@@ -159,12 +159,14 @@ public struct DataRestrictions: Sendable, Hashable {
     public private(set) var sites: Set<String>?
     /// Whether all of the classes are.
     public private(set) var isCacheable = true
+    /// Whether the server would fetch a URL. It does that from inside its site, so other sites must have agreed.
+    public var hasURLs = false
 
     public static let none = DataRestrictions()
 
     public init() {}
 
-    public var isEmpty: Bool { classes.isEmpty && sites == nil }
+    public var isEmpty: Bool { classes.isEmpty && sites == nil && !hasURLs }
 
     /// Whether a server may pass the data on to somebody else's service.
     public var mayBePassedOn: Bool { sites == nil && paths?.contains(.peer) != false }
@@ -189,6 +191,7 @@ public struct DataRestrictions: Sendable, Hashable {
             guard sites.contains(site) else { return .residency(sites.sorted()) }
             guard let path = variant.path, path != .peer else { return .passedOn }
         }
+        if hasURLs, isRemote, !variant.fetchesForGuests { return .notFetched }
         guard let paths else { return nil }
         if let missing = classes.first(where: { !variant.dataClasses.contains($0) }) { return .classNotAccepted(missing) }
         guard let path = variant.path else { return .pathUnknown(classes) }
@@ -203,6 +206,8 @@ public enum DataRefusal: Error, Sendable, Hashable, CustomStringConvertible {
     case residency([String])
     /// The user's data is restricted to certain sites, and the model is not known to run at the site that offers it.
     case passedOn
+    /// The request has a URL, and comes from another site.
+    case notFetched
     /// The model does not accept this data class.
     case classNotAccepted(String)
     /// These data classes do not allow this path.
@@ -217,6 +222,7 @@ public enum DataRefusal: Error, Sendable, Hashable, CustomStringConvertible {
                 ? "this site does not allow this user's data at any site"
                 : "this site allows this user's data at \(sites.joined(separator: ", ")) only"
         case .passedOn: "the model may run outside that site, as at a hosted service, and this user's data may not go there"
+        case .notFetched: "it fetches no URLs for other sites' users (fetchForGuests); send the content as a data: URL"
         case .classNotAccepted(let name): "the model does not accept data of the class \(name) there"
         case .path(let path, let classes):
             "a request there \(path.phrase), which the data class \(classes.joined(separator: ", ")) does not allow"

@@ -218,6 +218,8 @@ public struct Variant: Codable, Sendable, Equatable {
     public var promptCache = PromptCacheScope.all
     /// Whether its server may shorten the prompts of its site's own users.
     public var shortensPrompts = false
+    /// Whether its server may fetch the URLs in requests from other sites.
+    public var fetchesForGuests = false
     /// What its site tells users about it.
     public var summary: String?
     /// Nil unless it takes tasks.
@@ -327,6 +329,7 @@ extension Variant {
         case highAssurance, dataClasses, path, lacks, stateReason, retirement, parent, promptCache, endpoints, reasoning
         case probe, shortensPrompts, evidence
         case summary = "description"
+        case fetchesForGuests
     }
 
     /// Decodes a peer's variant. `access` may be absent.
@@ -383,6 +386,7 @@ extension Variant {
         parent = try container.decodeIfPresent(String.self, forKey: .parent)
         promptCache = try container.decodeIfPresent(String.self, forKey: .promptCache).flatMap(PromptCacheScope.init) ?? .all
         shortensPrompts = try container.decodeIfPresent(Bool.self, forKey: .shortensPrompts) ?? false
+        fetchesForGuests = try container.decodeIfPresent(Bool.self, forKey: .fetchesForGuests) ?? false
         retirement = try container.decodeIfPresent(Retirement.self, forKey: .retirement)
         guard retirement?.isValid ?? true else {
             throw DecodingError.dataCorruptedError(
@@ -439,6 +443,7 @@ extension Variant {
         if let evidence { try container.encode(evidence, forKey: .evidence) }
         if promptCache != .all { try container.encode(promptCache.rawValue, forKey: .promptCache) }
         if shortensPrompts { try container.encode(true, forKey: .shortensPrompts) }
+        if fetchesForGuests { try container.encode(true, forKey: .fetchesForGuests) }
         if !lacks.isEmpty { try container.encode(lacks, forKey: .lacks) }
     }
 }

@@ -1,6 +1,7 @@
 import APITypes
 import Base
 import Dialects
+import Gossip
 import LocalModels
 import Selection
 import Transport
@@ -131,6 +132,7 @@ public final class InferenceRequest {
         promptRange = scan.prompt
         parameterRanges = scan.parameters
         hasThoughts = scan.hasThoughts
+        if scan.hasURLs { needs.data.hasURLs = true }
         isMultiple = scan.choices > 1 || !route.generatesText || scan.kind(of: .prompt) == .array
         if !scan.removals.isEmpty { removals = scan.removals }
         form.cacheFields = scan.cacheFields

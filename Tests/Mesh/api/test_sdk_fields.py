@@ -67,16 +67,20 @@ def test_a_new_nested_field_would_be_noticed(monkeypatch: pytest.MonkeyPatch):
     assert comparison.unjudged == {"request.messages[user].content[tool_result]: is_error"}
 
 
+#: Some samples are URLs, and the requests come from another site.
+FETCHING = MODEL | {"fetchForGuests": True}
+
+
 @pytest.fixture(scope="module")
 def translating(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Pair]:
-    with Pair(tmp_path_factory.mktemp("fields"), model=MODEL, server=RecordingServer(has_native_routes=False)) as pair:
+    with Pair(tmp_path_factory.mktemp("fields"), model=FETCHING, server=RecordingServer(has_native_routes=False)) as pair:
         yield pair
 
 
 @pytest.fixture(scope="module")
 def native(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Pair]:
     """Its server has the Messages and Responses APIs itself, and takes any request there."""
-    with Pair(tmp_path_factory.mktemp("fields"), model=MODEL, server=RecordingServer(has_native_routes=True)) as pair:
+    with Pair(tmp_path_factory.mktemp("fields"), model=FETCHING, server=RecordingServer(has_native_routes=True)) as pair:
         yield pair
 
 

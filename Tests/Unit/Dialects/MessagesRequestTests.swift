@@ -172,7 +172,7 @@ private let hello = messages(#"{"role":"user","content":"Hi"}"#)
                 #""output_format":{"type":"json_schema","schema":{}}"#,
                 #""response_format":{"type":"json_schema","json_schema":{"name":"answer","strict":true,"schema":{}}}"#
             ),
-            (#""service_tier":"auto","inference_geo":"us","mcp_servers":[]"#, ""),
+            (#""service_tier":"auto","inference_geo":"global","mcp_servers":[]"#, ""),
             (#""service_tier":"standard_only""#, #""service_tier":"default""#),
             (#""service_tier":"flex","tools":null,"system":null"#, #""service_tier":"flex""#),
         ])

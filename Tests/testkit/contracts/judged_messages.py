@@ -210,7 +210,7 @@ CREATE = Object({**PROMPT, "max_tokens": 8}, {
     "diagnostics": Ignored({"previous_message_id": "msg_1"}),
     "fallback_credit_token": Ignored("opaque"),
     "fallbacks": Ignored("default"),
-    "inference_geo": Ignored("us"),
+    "inference_geo": [Ignored("global"), Refused("us")],
     "server_timeout_minutes": Ignored(15),
 })
 COUNT_TOKENS = Object(PROMPT, {

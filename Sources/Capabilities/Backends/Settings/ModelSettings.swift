@@ -39,6 +39,8 @@ package struct ModelConfiguration: Equatable, Sendable {
     package var demandsPrivateCache: Bool { promptCache == .user ? namesDefaultCache : promptCache != .all }
     /// Whether a server that shortens long prompts may do so for this site's own users.
     var shortensPrompts = false
+    /// Whether its server may fetch the URLs in requests from other sites.
+    var fetchesForGuests = false
 
     /// The data path to its backend.
     package var path: DataPath? { data.path ?? (backend.isHosted ? .peer : DataPath(backend: backend.kind.rawValue)) }
@@ -103,6 +105,7 @@ package struct ModelConfiguration: Equatable, Sendable {
         table.written(if: promptCache != .user || namesDefaultCache).choice("promptCache", &promptCache)
         if let fields = table.reading { namesDefaultCache = promptCache == .user && fields.holds("promptCache") }
         table.flag("shortenPrompts", &shortensPrompts)
+        table.flag("fetchForGuests", &fetchesForGuests)
         table.section("access", &access)
         table.section("admission", &admission)
         data.visit(table)
@@ -298,6 +301,7 @@ extension ModelConfiguration {
             path: path, retirement: retirement)
         variant.promptCache = promptCache
         variant.shortensPrompts = shortensPrompts
+        variant.fetchesForGuests = fetchesForGuests
         variant.summary = description.summary
         variant.endpoints = description.endpoints
         variant.reasoning = description.reasoning

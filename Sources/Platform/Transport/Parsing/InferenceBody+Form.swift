@@ -65,6 +65,7 @@ extension InferenceBody {
                 seen.append(name)
                 try body.record(name, value, in: bytes)
             }
+            if name != "prompt", ServerFields.isURL(bytes[value]) { body.hasURLs = true }
             at = end + delimiter.count
             try body.applyRule(toPart: start..<at, named: name, value, isEncoded: partHead.isEncoded, in: bytes)
         }

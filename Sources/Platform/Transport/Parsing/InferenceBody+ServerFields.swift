@@ -11,17 +11,19 @@ extension InferenceBody {
         guard let (name, rule) = walker.rule(ofKey: key) else { return }
         let bytes = UnsafeRawBufferPointer(start: walker.pointer, count: walker.end)
         switch rule {
-        case .refused(let reason) where !Self.isEmpty(value, in: bytes):
+        case .refused(let reason, let neutral) where !Self.isEmpty(value, in: bytes, or: neutral):
             throw JSONSyntaxError(refusing: name, reason, at: key.lowerBound)
         case .refused, .removed: try remove(withComma(key.lowerBound - 1..<value.upperBound, walker), name)
-        case .container: try ContainerCheck.check(value, in: bytes, field: name, offset: key.lowerBound)
+        case .container:
+            try ContainerCheck.check(value, in: bytes, field: name, offset: key.lowerBound)
+            fallthrough
+        case .address, .media: if ServerFields.containsURL(value, in: bytes) { hasURLs = true }
         case .extensions:
             try ContainerCheck.check(value, in: bytes, field: name, offset: key.lowerBound)
             try removeSteeringMembers(of: value, named: name, walker)
         case .parts:
             guard memchr(walker.pointer + value.lowerBound, Int32(UInt8(ascii: "{")), value.count) != nil else { return }
             try screenMedia(in: value, walker, field: name)
-        case .formMedia: break
         }
     }
 
@@ -37,20 +39,25 @@ extension InferenceBody {
             throw JSONSyntaxError(refusing: name, "must have no transfer encoding", at: part.lowerBound)
         }
         switch rule {
-        case .refused(let reason) where !value.isEmpty && !Self.isEmpty(value, in: bytes):
+        case .refused(let reason, _) where !value.isEmpty && !Self.isEmpty(value, in: bytes):
             throw JSONSyntaxError(refusing: name, reason, at: part.lowerBound)
         case .refused, .removed, .extensions: try remove(part, name)
         case .container: try ContainerCheck.check(text: Array(bytes[value]), field: name, offset: part.lowerBound)
-        case .formMedia where ServerFields.namesFile(String(decoding: bytes[value], as: UTF8.self), at: .media):
+        case .address where ServerFields.namesFile(String(decoding: bytes[value], as: UTF8.self), at: .media):
             throw JSONSyntaxError(refusing: name, MediaCheck.reason, at: part.lowerBound)
-        case .formMedia, .parts: break
+        case .address, .media, .parts: break
         }
     }
 
-    /// Refuses media that could be a server's files, and removes the IDs under which vLLM would keep media for all its users.
+    /// Refuses media that could be a server's files, notes URLs, and removes the IDs under which vLLM would keep media for all its users.
+    ///
+    /// - Parameter value: valid JSON, which limits the depth of the recursion.
     @inline(never)
     mutating func screenMedia(in value: Range<Int>, _ walker: JSONWalker, field: String) throws(JSONSyntaxError) {
-        for member in try MediaCheck.check(value, walker, field: field) { try remove(withComma(member, walker), field) }
+        let start = JSONWalker(pointer: walker.pointer, at: value.lowerBound, end: value.upperBound)
+        var check = MediaCheck(walker: start, field: field)
+        if try check.readValue(at: .parts) { hasURLs = true }
+        for member in check.mediaIDs { try remove(withComma(member, walker), field) }
     }
 
     private mutating func removeSteeringMembers(of value: Range<Int>, named name: String, _ walker: JSONWalker)
@@ -64,7 +71,9 @@ extension InferenceBody {
     }
 
     /// Whether a value is one that clients send for a field that they do not use.
-    fileprivate static func isEmpty(_ value: Range<Int>, in bytes: UnsafeRawBufferPointer) -> Bool {
+    fileprivate static func isEmpty(_ value: Range<Int>, in bytes: UnsafeRawBufferPointer, or neutral: String? = nil) -> Bool
+    {
+        if let neutral, bytes[value].elementsEqual(neutral.utf8) { return true }
         let text = bytes[value].lazy.filter { $0 > UInt8(ascii: " ") }
         return ["null", "false", "[]", "{}", "[null]"].contains { text.elementsEqual($0.utf8) }
             || bytes[value].elementsEqual("\"\"".utf8)
@@ -149,64 +158,74 @@ private struct ContainerCheck: JSONFieldVisitor {
     mutating func field(key: Range<Int>, value: Range<Int>, kind: JSONKind) throws(JSONSyntaxError) {
         guard let (name, rule) = walker.rule(ofKey: key) else { return }
         let bytes = UnsafeRawBufferPointer(start: walker.pointer, count: walker.end)
-        if case .refused(let reason) = rule, !InferenceBody.isEmpty(value, in: bytes) {
+        if case .refused(let reason, let neutral) = rule, !InferenceBody.isEmpty(value, in: bytes, or: neutral) {
             throw JSONSyntaxError(refusing: "\(field).\(name)", reason, at: offset)
         }
         if rule == .container { try Self.check(value, in: bytes, field: field, offset: offset, depth: depth + 1) }
     }
 }
 
-/// Looks through a prompt, in one pass, for media that a server would read from its own files.
-struct MediaCheck {
-    static let reason = "has media that could be a file of the server; send a data: URL or an https: URL"
+/// Looks through a prompt, in one pass, for media that a server would read from its own files or from the network.
+private struct MediaCheck {
+    static let reason = "has media that could be a file of the server; send a data: URL"
 
-    private var walker: JSONWalker
-    private let field: String
-    private var mediaIDs: [Range<Int>] = []
+    var walker: JSONWalker
+    let field: String
+    /// The members named `uuid`.
+    var mediaIDs: [Range<Int>] = []
     private var bytes: UnsafeRawBufferPointer { UnsafeRawBufferPointer(start: walker.pointer, count: walker.end) }
 
-    /// - Parameter value: valid JSON, which limits the depth of the recursion.
-    /// - Returns: the members named `uuid`.
-    static func check(_ value: Range<Int>, _ walker: JSONWalker, field: String) throws(JSONSyntaxError) -> [Range<Int>] {
-        let start = JSONWalker(pointer: walker.pointer, at: value.lowerBound, end: value.upperBound)
-        var check = MediaCheck(walker: start, field: field)
-        try check.readValue(at: .parts)
-        return check.mediaIDs
-    }
-
-    private init(walker: JSONWalker, field: String) { (self.walker, self.field) = (walker, field) }
-
-    private mutating func readValue(at place: ServerFields.Place) throws(JSONSyntaxError) {
+    /// Returns whether the value has a URL that a server would fetch.
+    mutating func readValue(at place: ServerFields.Place) throws(JSONSyntaxError) -> Bool {
         switch walker.kind {
-        case .object where place != .other:
-            var hasMore = try walker.openTopLevelObject()
-            while hasMore {
-                let key = try walker.key()
-                let name = JSONScanner.text(bytes, in: key)
-                try readValue(at: place.place(ofMember: name))
-                // One more than can be removed is enough to refuse the body.
-                if name == "uuid", mediaIDs.count <= InferenceBody.maxRemovals {
-                    mediaIDs.append(key.lowerBound - 1..<walker.at)
-                }
-                hasMore = try walker.nextMember()
-            }
-        case .array where place != .other: try readElements(at: place)
+        case .object where place != .other: return try readMembers(at: place)
+        case .array where place != .other: return try readElements(at: place)
         case .string where place == .media || place == .inlineMedia:
             let value = try walker.string()
-            guard ServerFields.namesFile(JSONScanner.text(bytes, in: value), at: place) else { return }
+            let text = JSONScanner.text(bytes, in: value)
+            guard ServerFields.namesFile(text, at: place) else { return ServerFields.isFetched(text) }
             throw JSONSyntaxError(refusing: field, Self.reason, at: value.lowerBound)
-        default: try walker.value(depth: 1)
+        default:
+            try walker.value(depth: 1)
+            return false
         }
     }
 
-    private mutating func readElements(at place: ServerFields.Place) throws(JSONSyntaxError) {
+    private mutating func readMembers(at place: ServerFields.Place) throws(JSONSyntaxError) -> Bool {
+        var hasURL = false
+        var hasOwnURL = false
+        var types: [String] = []
+        var hasMore = try walker.openTopLevelObject()
+        while hasMore {
+            let key = try walker.key()
+            let name = walker.foldedText(of: key)
+            if name == "type", walker.kind == .string {
+                let type = try walker.string()
+                types.append(JSONScanner.text(bytes, in: type))
+            } else if try readValue(at: place.place(ofMember: name)) {
+                if place == .parts, name == "url" { hasOwnURL = true } else { hasURL = true }
+            }
+            // One more than can be removed is enough to refuse the body.
+            if name == "uuid", mediaIDs.count <= InferenceBody.maxRemovals {
+                mediaIDs.append(key.lowerBound - 1..<walker.at)
+            }
+            hasMore = try walker.nextMember()
+        }
+        // The `url` of these parts says where a text came from.
+        let citesSource = types == ["web_search_result"] || types == ["web_fetch_result"]
+        return hasURL || hasOwnURL && !citesSource
+    }
+
+    private mutating func readElements(at place: ServerFields.Place) throws(JSONSyntaxError) -> Bool {
+        var hasURL = false
         repeat {
             walker.at += 1
             walker.skipSpace()
-            if walker.pointer[walker.at] != UInt8(ascii: "]") { try readValue(at: place) }
+            if walker.pointer[walker.at] != UInt8(ascii: "]"), try readValue(at: place) { hasURL = true }
             walker.skipSpace()
         } while walker.pointer[walker.at] == UInt8(ascii: ",")
         walker.at += 1
+        return hasURL
     }
 }
 

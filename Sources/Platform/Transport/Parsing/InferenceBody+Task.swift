@@ -9,6 +9,7 @@ extension InferenceBody {
         body.model = members.model
         body.endpoint = members.endpoint
         body.estimatedPromptTokens = 0
+        body.hasURLs = ServerFields.containsURL(0..<bytes.count, in: bytes)
         return body
     }
 }

@@ -25,6 +25,8 @@ public struct InferenceBody: Sendable {
     public internal(set) var hasTools = false
     public internal(set) var hasImages = false
     public internal(set) var hasAudio = false
+    /// Whether a server could fetch something from the network for this request.
+    public internal(set) var hasURLs = false
     /// Whether a message has a text in `reasoning` or `reasoning_content`.
     public internal(set) var hasThoughts = false
     /// `response_format`, `text.format` or `output_config.format` (Anthropic's) of a type that begins with `json_`.
@@ -176,7 +178,7 @@ extension InferenceBody {
                     if walker.sawLink { body.linkEnds = walker.linkEnds(in: value) }
                     walker.sawUser = false
                     walker.userMessageEnd = 0
-                    if walker.mayNameFile, isScreened, field != .prompt {
+                    if walker.mayNameMedia, isScreened, field != .prompt {
                         try body.screenMedia(in: value, walker, field: "\(field.name)")
                     }
                 case .cacheSalt: body.cacheFields.salt = value
@@ -441,7 +443,7 @@ extension JSONWalker {
         } else if isWord(key, "reasoning") || isWord(key, "reasoning_content") {
             sawThought = true
         }
-        if ServerFields.mayNameFile(self, key: key, value: value) || isWord(key, "uuid") { mayNameFile = true }
+        if ServerFields.mayBeAddress(self, key: key, value: value) || isWord(key, "uuid") { mayNameMedia = true }
         if isLinkKey(key), isWord(value.prefix(4), "http") { sawLink = true }
         // A file's base64 is far longer than the tokens it becomes.
         guard value.count > InferenceBody.embeddedFileBytes else { return }

@@ -14,8 +14,8 @@ struct JSONWalker {
     var sawAudio = false
     var sawThought = false
     var sawLink = false
-    /// Whether a string that was inspected may name a file or a cached medium, or a key had escapes that could hide one.
-    var mayNameFile = false
+    /// Whether a string that was inspected may name a file, a URL or a cached medium, or a key had escapes that could hide one.
+    var mayNameMedia = false
     var embeddedBytes = 0
     var embeddedFiles = 0
     /// How many bytes longer the escapes seen so far are than their decoded UTF-8.
@@ -59,7 +59,7 @@ struct JSONWalker {
         guard at < end, pointer[at] == 0x22 else { throw fail("expected a key in double quotes") }
         let before = escapeBytes
         let key = try string()
-        if escapeBytes != before { mayNameFile = true }
+        if escapeBytes != before { mayNameMedia = true }
         recorder?.pointee.name(key, escapeBytes: escapeBytes &- before)
         skipSpace()
         guard at < end, pointer[at] == 0x3A else { throw fail("expected a colon after the key") }
@@ -108,7 +108,11 @@ struct JSONWalker {
                 if watching { watch(key, string, escapeBytes: escapeBytes &- before) }
             case 0x7B, 0x5B:
                 guard level < JSONScanner.depthLimit else { throw fail("JSON nested more than 128 deep") }
-                if watching, isWord(key, "image_url") { sawImage = true }
+                if watching {
+                    if isWord(key, "image_url") { sawImage = true }
+                    // The elements of a list have no key of their own.
+                    if byte == 0x5B, ServerFields.isMediaKey(self, key) { mayNameMedia = true }
+                }
                 recorder?.pointee.open(at: at)
                 at &+= 1
                 skipSpace()
@@ -126,7 +130,7 @@ struct JSONWalker {
                 let start = at
                 try scalar()
                 recorder?.pointee.scalar(start..<at)
-                if watching, isWord(key, "uuid") { mayNameFile = true }
+                if watching, isWord(key, "uuid") { mayNameMedia = true }
             }
             // 2) The value has ended; close any containers that end with it.
             while true {

@@ -5,16 +5,19 @@ public enum ServerFields {
     enum Rule: Equatable {
         /// The server does not get the field. Its answer is the same without it.
         case removed
-        /// The request is refused, because its answer would not be the one that was asked for. An empty value is only removed.
-        case refused(reason: String)
+        /// The request is refused, because its answer would not be the one that was asked for. An empty value is only removed, and so is
+        /// the JSON text `neutral`.
+        case refused(reason: String, neutral: String? = nil)
         /// The server reads further fields from this object, or from JSON in this string.
         case container
         /// A container from which the members in `steeringExtensions` are removed.
         case extensions
         /// The field may have content parts, like `messages`.
         case parts
-        /// The form field is the address of an image.
-        case formMedia
+        /// The field may be a URL that the server fetches. In a form, it may also name a file.
+        case address
+        /// The field is media itself, or a URL that the server fetches.
+        case media
     }
 
     private static let groups: [(rule: Rule, names: [String])] = [
@@ -36,6 +39,12 @@ public enum ServerFields {
             ["session_params"]
         ),
         (.refused(reason: "replaces the prompt with one that the node has not seen; omit it"), ["token_data"]),
+        (
+            .refused(
+                reason: "asks for a region, but a node does not know where a site is; omit it, and name sites in Mesh-Site",
+                neutral: #""global""#),
+            ["inference_geo"]
+        ),
         (.extensions, ["nvext"]),
         // The place in the server's queue, and the slot or worker whose cache is overwritten.
         (.removed, ["priority", "id_slot", "data_parallel_rank", "routed_dp_rank", "disagg_prefill_dp_rank"]),
@@ -56,7 +65,8 @@ public enum ServerFields {
             .parts,
             ["query", "queries", "documents", "items", "text_1", "text_2", "data_1", "data_2", "previous_input_messages"]
         ),
-        (.formMedia, ["url", "url[]"]),
+        (.address, ["url", "url[]"]),
+        (.media, ["image", "images", "mask", "ref_audio", "image_url", "audio_url", "video_url", "file_url"]),
     ]
 
     /// The members of Dynamo's `nvext` that pick a worker, reveal one, jump its queue or replace the node's salt.
@@ -76,7 +86,7 @@ public enum ServerFields {
             case .refused: ("refused", group.names)
             case .container, .extensions: ("containers", group.names)
             case .parts: ("parts", group.names + ["messages", "input"])
-            case .formMedia: nil
+            case .address, .media: nil
             }
         }
         return Dictionary(pairs + [("signatures", base64Signatures)], uniquingKeysWith: +)
@@ -110,7 +120,7 @@ public enum ServerFields {
         case source
         /// The address of an image, a sound or a video, or an object with one.
         case media
-        /// Base64, in whose place llama.cpp also takes a URL.
+        /// Base64 or an ID, in whose place llama.cpp or LiteLLM also takes a URL.
         case inlineMedia
         /// Anything else, such as the arguments of a tool.
         case other
@@ -122,29 +132,78 @@ public enum ServerFields {
             case (.parts, "image"), (.parts, "video"), (.parts, "input_audio"), (.parts, "input_video"): .media
             case (.parts, "image_url"), (.parts, "audio_url"), (.parts, "video_url"): .media
             case (.source, "url"), (.media, "url"): .media
-            case (.media, "data"): .inlineMedia
+            case (.parts, "file"): .parts
+            case (.media, "data"), (.parts, "file_data"), (.parts, "file_id"), (.parts, "audio"), (.parts, "images"):
+                .inlineMedia
+            case (.parts, "url"), (.parts, "file_url"), (.parts, "document_url"): .inlineMedia
+            case (.inlineMedia, "url"), (.inlineMedia, "data"): .inlineMedia
             default: .other
             }
         }
     }
 
-    /// False if a string under this key, which has no escapes, is certainly not the name of a file. Only `Place` can tell that it is one.
+    /// False if `Place` certainly finds no media directly under this key, which has no escapes.
     @inline(__always)
-    static func mayNameFile(_ walker: JSONWalker, key: Range<Int>, value: Range<Int>) -> Bool {
-        let isMediaKey: Bool
-        switch key.count {
-        case 3: isMediaKey = walker.isWord(key, "url")
-        case 4:
-            guard walker.isWord(key, "data") else { return false }
-            let first = walker.pointer[value.lowerBound]
-            return first | 0x20 == UInt8(ascii: "f") || first == UInt8(ascii: "\\")
-        case 5: isMediaKey = walker.isWord(key, "image") || walker.isWord(key, "video")
-        case 9: isMediaKey = walker.isWord(key.dropFirst(5), "_url")
-        case 11: isMediaKey = walker.isWord(key, "input_audio") || walker.isWord(key, "input_video")
+    static func isMediaKey(_ walker: JSONWalker, _ key: Range<Int>) -> Bool {
+        guard !key.isEmpty else { return false }
+        let name = UnsafeRawBufferPointer(start: walker.pointer + key.lowerBound, count: key.count)
+        // `role`, `content`, `type` and `text` end here.
+        switch name[0] | 0x20 {
+        case UInt8(ascii: "a"), UInt8(ascii: "d"), UInt8(ascii: "f"), UInt8(ascii: "i"), UInt8(ascii: "u"),
+            UInt8(ascii: "v"):
+            return name.count > 2 && isMediaName(name)
         default: return false
         }
-        return isMediaKey
-            && !hasMediaScheme(UnsafeRawBufferPointer(start: walker.pointer + value.lowerBound, count: value.count))
+    }
+
+    @inline(never)
+    private static func isMediaName(_ name: UnsafeRawBufferPointer) -> Bool {
+        switch name.count {
+        case 3: equalsFolded(name, "url")
+        case 4: equalsFolded(name, "data")
+        case 5: equalsFolded(name, "image") || equalsFolded(name, "video") || equalsFolded(name, "audio")
+        case 6: equalsFolded(name, "images")
+        case 11: equalsFolded(name, "input_audio") || equalsFolded(name, "input_video")
+        default: beginsFolded(name, "file_") || equalsFolded(UnsafeRawBufferPointer(rebasing: name.suffix(4)), "_url")
+        }
+    }
+
+    /// False if a string under this key is certainly neither a URL nor the name of a file. Only `Place` can tell that it is one.
+    @inline(__always)
+    static func mayBeAddress(_ walker: JSONWalker, key: Range<Int>, value: Range<Int>) -> Bool {
+        guard isMediaKey(walker, key), !walker.isWord(value.prefix(5), "data:") else { return false }
+        guard walker.isWord(key, "data") else { return true }
+        // Base64 has none of these.
+        return value.prefix(maxSchemeBytes).contains { ":\\ ".utf8.contains(walker.pointer[$0]) }
+    }
+
+    private static var maxSchemeBytes: Int { 16 }
+
+    /// Whether a text begins with a scheme and `:/`, after any white space.
+    static func isURL(_ text: some Collection<UInt8>) -> Bool {
+        let start = text.drop { $0 <= UInt8(ascii: " ") }.prefix(maxSchemeBytes + 2)
+        let scheme = start.prefix { ByteClass.isToken($0) }
+        return !scheme.isEmpty && start.dropFirst(scheme.count).starts(with: ":/".utf8)
+    }
+
+    /// Whether any string in valid JSON is a URL. This is for values whose members only the server knows.
+    static func containsURL(_ value: Range<Int>, in bytes: UnsafeRawBufferPointer) -> Bool {
+        guard let pointer = bytes.baseAddress?.assumingMemoryBound(to: UInt8.self) else { return false }
+        var walker = JSONWalker(pointer: pointer, at: value.lowerBound, end: value.upperBound)
+        while let quote = bytes[walker.at..<walker.end].firstIndex(of: UInt8(ascii: "\"")) {
+            walker.at = quote
+            let escapeBytes = walker.escapeBytes
+            guard let string = try? walker.string() else { return true }
+            let hasEscapes = walker.escapeBytes != escapeBytes
+            if hasEscapes ? isURL(JSONScanner.text(bytes, in: string).utf8) : isURL(bytes[string]) { return true }
+        }
+        return false
+    }
+
+    /// Whether media, which names no file, is anything but the data itself. Servers are lenient about the form of a URL.
+    static func isFetched(_ text: String) -> Bool {
+        let start = text.utf8.drop { $0 <= UInt8(ascii: " ") }.prefix(maxSchemeBytes)
+        return start.contains(UInt8(ascii: ":")) && !String(decoding: start, as: UTF8.self).lowercased().hasPrefix("data:")
     }
 
     /// The base64 with which files begin: JPEG, PNG, GIF, RIFF (WebP, WAV), BMP, MP3, FLAC, Ogg, MP4 and WebM.

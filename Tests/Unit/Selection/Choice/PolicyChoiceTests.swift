@@ -33,6 +33,14 @@ private func exclusion(_ candidate: Candidate, _ needs: RequestNeeds) -> Exclusi
 }
 
 @Suite struct PolicyChoiceTests {
+    @Test func urlsGoToTheOwnSiteOrToOneThatFetchesForGuests() {
+        var linking = needs(alice)
+        linking.data.hasURLs = true
+        #expect(exclusion(candidate("alpha"), linking) == nil)
+        #expect(exclusion(candidate("beta"), linking) == .data(.notFetched))
+        #expect(exclusion(candidate("beta") { $0.fetchesForGuests = true }, linking) == nil)
+    }
+
     @Test func sitesThatRejectOurVouchingAreExcluded() {
         #expect(exclusion(candidate("beta"), needs(alice)) == nil)
         #expect(

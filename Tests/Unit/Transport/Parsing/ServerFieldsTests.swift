@@ -12,6 +12,10 @@ private func outcome(_ text: String, isForm: Bool = false) -> String {
     }
 }
 
+private func hasURLs(_ text: String) -> Bool {
+    bytes(text).withUnsafeBytes { (try? InferenceBody.scan($0))?.hasURLs == true }
+}
+
 private func form(_ parts: (name: String, value: String)...) -> String {
     parts.map { "--b\r\nContent-Disposition: form-data; name=\"\($0.name)\"\r\n\r\n\($0.value)\r\n" }.joined() + "--b--\r\n"
 }
@@ -65,7 +69,8 @@ private func form(_ parts: (name: String, value: String)...) -> String {
             case .removed: #expect(found == #"{"model":"m"}"#)
             case .refused, .parts: #expect(found == "refused \(name)")
             case .container, .extensions: #expect(found == "refused \(name).lora")
-            case .formMedia: #expect(outcome(form((name, "/a.png")), isForm: true) == "refused \(name)")
+            case .address: #expect(outcome(form((name, "/a.png")), isForm: true) == "refused \(name)")
+            case .media: #expect(hasURLs(#"{"\#(name)":["http://a"]}"#))
             }
         }
     }
@@ -116,6 +121,43 @@ private func form(_ parts: (name: String, value: String)...) -> String {
     func inlineMedia(_ data: String, _ isRefused: Bool) {
         let body = #"{"messages":[{"content":[{"input_audio":{"data":"\#(data)"}}]}]}"#
         #expect(outcome(body) == (isRefused ? "refused messages" : body))
+    }
+
+    @Test(arguments: [
+        ("http://a/b.png", true), ("HTTPS://a", true), (#"\u0068ttp:\/\/a"#, true), ("data:image/png;base64,AA/A", false),
+        ("DATA:image/png;base64,AA", false), ("iVBORw0/", false),
+    ])
+    func urlsAreNoticed(_ address: String, _ isURL: Bool) {
+        let parts =
+            Self.mediaParts.filter { !$0.contains("https") } + [
+                #"{"IMAGE_URL":{"Url":"@"}}"#, #"{"video":["@"]}"#, #"{"input_audio":{"data":"@"}}"#, #"{"audio":"@"}"#,
+                #"{"type":"image","url":"@"}"#, #"{"file":{"file_id":"@"}}"#, #"{"file_url":"@"}"#,
+                #"{"type":"tool_result","content":[{"source":{"type":"url","url":"@"}}]}"#,
+            ]
+        for part in parts {
+            for field in ["messages", "input", "documents"] {
+                let body = #"{"\#(field)":[{"content":[\#(part.replacing("@", with: address))]}]}"#
+                #expect(hasURLs(body) == isURL, "\(body)")
+            }
+        }
+        let task = bytes(#"{"model":"m","any":{"name":["\#(address)"]}}"#)
+        #expect(task.withUnsafeBytes { try? InferenceBody.scanTask($0) }?.hasURLs == isURL)
+    }
+
+    @Test(arguments: [
+        #""http://a""#, #"{"type":"text","text":"http://a","citations":[{"url":"http://a"}]}"#,
+        #"{"type":"tool_use","input":{"url":"http://a"}}"#, #"{"content":[{"url":"http://a","type":"web_search_result"}]}"#,
+        #"{"source":{"type":"text","data":"http://a"}}"#,
+    ])
+    func aURLInTextIsNotFetched(_ part: String) {
+        let body = #"{"messages":[{"content":[\#(part)]}]}"#
+        #expect(outcome(body) == body && !hasURLs(body))
+    }
+
+    @Test(arguments: [("url", true), ("image", true), ("prompt", false)])
+    func urlsInForms(_ name: String, _ isFetched: Bool) {
+        let body = bytes(form((name, "https://a/b.png")))
+        #expect(body.withUnsafeBytes { try? InferenceBody.scanForm($0, boundary: "b") }?.hasURLs == isFetched)
     }
 
     @Test func forms() {
