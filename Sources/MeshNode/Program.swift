@@ -105,6 +105,7 @@ struct Program {
             case .blocks: try BlockCommands.list(invocation)
             case .isolate: try BlockCommands.isolate(invocation)
             case .pin: try PinCommand.run(invocation)
+            case .variant: try VariantCommand.run(invocation)
             case .stop: try StopCommand.run(invocation)
             case .probe: try ProbeCommand.run(invocation)
             case .jobs: try JobsCommand.run(invocation)

@@ -142,7 +142,7 @@ extension NodeAPI {
             if let summary = usable.summary(preferring: meshState.me.siteName) { $0.field("description", summary) }
             $0.fields(of: usable.retirement)
             if usable.bestState != .running { describeStart(routes, needs, &$0) }
-            usable.writeVariants(to: &$0)
+            usable.writeVariants(chosen: registry.current.variantKeeper?.chosenVariant(of: routes.id), to: &$0)
             $0.array("sites") { list in
                 // Users see all nodes of a site as one entry.
                 for (site, candidates) in usable.bySite {

@@ -124,7 +124,9 @@ extension Schema {
         "default_reasoning_level": .maybe(.text),
         "retires": .maybe(.text), "successor": .maybe(.text),
         "start": .optional(["site": .text, "in_progress": .boolean, "eta_seconds": .maybe(.number), "job": .maybe(.text)]),
-        "variants": [["id": .text, "revision": .maybe(.text), "dtype": .maybe(.text), "sites": [.text]]],
+        "variants": [
+            ["id": .text, "revision": .maybe(.text), "dtype": .maybe(.text), "sites": [.text], "default": .boolean]
+        ],
         "sites": [
             [
                 "maintenance": .optional(.of(AnnouncedMaintenance.self)),

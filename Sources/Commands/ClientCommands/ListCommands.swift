@@ -45,7 +45,8 @@ package enum ModelsCommand {
         for model in models {
             let variants = model.variants ?? []
             for variant in variants where variants.count > 1 || variant.revision != nil || variant.dtype != nil {
-                table.add([model.id, variant.id, variant.revision ?? "-", variant.dtype ?? "-", variant.sites.listed])
+                let id = variant.default == true ? "\(variant.id) (default)" : variant.id
+                table.add([model.id, id, variant.revision ?? "-", variant.dtype ?? "-", variant.sites.listed])
             }
         }
         return table.isEmpty ? "" : "\n" + table.text

@@ -19,6 +19,7 @@ package struct ModelsResponse: Decodable {
         var revision: String?
         var dtype: String?
         var sites: [String]
+        var `default`: Bool?
     }
     package struct Model: Decodable {
         package var id: String

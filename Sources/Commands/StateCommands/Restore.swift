@@ -202,6 +202,13 @@ enum PreservedRows {
             WHERE NOT EXISTS (SELECT 1 FROM main.records WHERE kind = later.kind AND id = later.id AND version >= later.version)
             """
         ],
+        // Indexes have been made with the later choices.
+        "variants.db": [
+            """
+            INSERT OR REPLACE INTO main.choices SELECT id, version, value FROM present.choices AS later
+            WHERE NOT EXISTS (SELECT 1 FROM main.choices WHERE id = later.id AND version >= later.version)
+            """
+        ],
         // A used invitation must not become valid again.
         "federation.db": [
             """

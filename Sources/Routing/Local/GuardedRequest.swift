@@ -49,6 +49,17 @@ private struct GuardedRequest {
     /// Tokens that a chat template may add to the text of a request.
     private static let templateTokens = 256
 
+    /// An entry may declare a longer context than its server has.
+    private var contextTokens: Int? {
+        let own = server.knowledge.facts(of: model.upstreamModel)?.contextTokens
+        return [own, model.variant.contextTokens.value].compactMap(\.self).min()
+    }
+
+    private var unconfirmedLength: RoutingFailure {
+        let message = "the server of \(model.id) at site \(site) did not confirm that it would read the whole text"
+        return RoutingFailure(.unreachable, status: 502, message)
+    }
+
     private func connection(timeout: UInt64) -> ServerConnection {
         let left = request.deadline - min(request.loop.now, request.deadline)
         return ServerConnection(to: server, on: request.worker, timeout: min(timeout, left))
@@ -80,13 +91,13 @@ private struct GuardedRequest {
             "this model's server cannot stop at \(limit) output tokens: ask for at least \(rules.minOutputTokens)")
     }
 
-    /// Whether the server would shorten the prompt. False also if it does not answer.
+    /// Whether the server would shorten the prompt.
     ///
-    /// - Throws: the server's error, if it refuses the check in unknown words.
+    /// - Throws: if a required check fails, or the server refuses the check in unknown words.
     func wouldBeCut(timeout: UInt64) async throws(RoutingFailure) -> Bool {
         let route = request.attempt.form.route
         // A token has at least one byte.
-        guard !route.isForm, request.bodyBytes.count + Self.templateTokens > model.variant.contextTokens.value ?? 0 else {
+        guard !route.isForm, request.bodyBytes.count + Self.templateTokens > contextTokens ?? 0 else {
             return false
         }
         let check: (request: ServerRequest, memory: Reservation)? = try await request.withOutline(of: request.bodyBytes) {
@@ -98,9 +109,15 @@ private struct GuardedRequest {
         }
         guard var check else { return false }
         defer { withExtendedLifetime(check.memory) {} }
-        check.request.maxResponseBytes = RelayLimits.maxErrorBytes
-        guard let response = try? await connection(timeout: timeout).send(check.request) else { return false }
-        switch rules.promptLength(by: response) {
+        if !rules.requiresLengthCheck { check.request.maxResponseBytes = RelayLimits.maxErrorBytes }
+        guard let response = try? await connection(timeout: timeout).send(check.request) else {
+            if rules.requiresLengthCheck { throw unconfirmedLength }
+            return false
+        }
+        let length = await offLoop(.scanning(response.body.count)) { [rules] in rules.promptLength(by: response) }
+        switch length {
+        case .tokens(let count): return count > contextTokens ?? .max
+        case .unanswered: throw unconfirmedLength
         case .fits: return false
         case .tooLong: return true
         case .unknown:
@@ -109,7 +126,7 @@ private struct GuardedRequest {
     }
 
     func refuseAsTooLong(fields: (any ResponseSink) -> Void) async -> Attempt {
-        let length = model.variant.contextTokens.value.map { ", \($0) tokens" } ?? ""
+        let length = contextTokens.map { ", \($0) tokens" } ?? ""
         let text = Dialect.openAI.error(
             status: 400, type: "invalid_request_error", code: RoutingFailure.Kind.contextTooShort.rawValue, parameter: nil,
             message: "the prompt is longer than the maximum context length of \(model.id)\(length): shorten it")

@@ -6,6 +6,7 @@ extension Router {
     /// Why the variant that a request's vectors stay with cannot answer, and what the caller can do instead.
     ///
     /// - Returns: nil unless the request is bound to one of several variants.
+    @inline(never)
     func boundVariantFailure(_ routes: ModelRoutes, _ request: InferenceRequest) -> RoutingFailure? {
         guard request.route.makesVectors, let binding = request.needs.variant else { return nil }
         let others = routes.candidates.filter { !binding.admits($0.weights) }

@@ -137,7 +137,7 @@ public final class Router: Sendable {
                     continue
                 }
                 if case .ended(let failure) = await tryDirectly(request, routes, &progress, fields) { return failure }
-                return progress.lastFailure ?? noCandidateFailure(routes, request)
+                return progress.lastFailure ?? boundVariantFailure(routes, request) ?? noCandidateFailure(routes, request)
             }
             func withOrigin(_ sink: any ResponseSink) { fields(sink, plan.origin(now: request.loop.now)) }
             let attempt =

@@ -74,5 +74,5 @@ def test_embeddings_keep_to_one_variant(variants: Variants):
     gone = variants.embed()
     assert gone.status_code in (502, 503), gone.text
     wait_for("alpha knows that beta is gone", lambda: variants.embed().status_code == 503, SEEN_SECONDS)
-    assert "variant=any" in variants.embed().json()["error"]["message"]
+    assert "Mesh-Require: variant=" in variants.embed().json()["error"]["message"]
     assert variants.embed(**{"Mesh-Require": "variant=any"}).headers["x-mesh-site"] == "gamma"

@@ -154,7 +154,7 @@ def test_questions_about_a_linked_video_return_to_its_server(start):
 
 def test_a_query_leaves_a_site_that_embeds_a_thousand_texts(start, threads):
     home, other = Engine(), Engine()
-    node = start([home], [other])
+    node = start([home], [other], revision="r1")
     home.unpaused.clear()
 
     def embed(texts):

@@ -69,7 +69,7 @@ struct CommandGroup {
                 Row(
                     [.jobs, .jobsLog, .jobsCancel, .jobsAttach, .globusSetup, .globusRegister, .globusCheck],
                     "manage its jobs, and set up Globus Compute"),
-                Row([.drain, .undrain, .pin, .stop, .probe], "take it out of service; keep, stop or test a model"),
+                Row([.drain, .undrain, .pin, .stop, .probe, .variant], "take it out of service; manage a model"),
                 Row([.block, .unblock, .blocks, .isolate, .issuers], "block users or sites; list identity providers"),
                 Row([.backup, .restore, .purge, .auditList, .auditVerify], "manage its stored data and its audit log"),
             ]),

@@ -38,7 +38,7 @@ package enum CommandName: String, CaseIterable, Sendable {
     case federationJoin = "federation join"
     case federationLeave = "federation leave"
     case federationSign = "federation sign"
-    case drain, undrain, block, unblock, blocks, issuers, isolate, pin, stop, probe, jobs
+    case drain, undrain, block, unblock, blocks, issuers, isolate, pin, stop, probe, variant, jobs
     case jobsLog = "jobs log"
     case jobsCancel = "jobs cancel"
     case jobsAttach = "jobs attach"

@@ -343,6 +343,10 @@ extension CommandSpecification {
             discussion: "Asks a few fixed questions, and exits with 1 if a server fails or is not probed. \(needsOperator)",
             positionals: [model], options: clientOptions),
         CommandSpecification(
+            name: .variant, summary: "move a model's embeddings to another variant",
+            discussion: "Users must then rebuild their indexes. \(needsOperator)",
+            positionals: [model, variant], options: clientOptions),
+        CommandSpecification(
             name: .jobs, summary: "list the scheduler jobs of a node's models",
             discussion: "Shows why each job runs or has ended; see \(ManualPage.jobs). \(needsViewer)",
             options: clientOptions),

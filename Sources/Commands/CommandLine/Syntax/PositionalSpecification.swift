@@ -19,6 +19,7 @@ extension CommandSpecification {
         name: "SCENARIO", summary: "a file with a scenario or a study")
     package static let model = PositionalSpecification(
         name: "MODEL", summary: "a model's id or alias, as the models command lists it")
+    package static let variant = PositionalSpecification(name: "VARIANT", summary: "a variant's id")
     package static let receipt = PositionalSpecification(
         name: "ID", summary: "a receipt's id, or its request's id (X-Request-Id)")
     package static let requestID = PositionalSpecification(

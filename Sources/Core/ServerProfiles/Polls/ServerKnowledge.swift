@@ -10,7 +10,7 @@ package final class ServerKnowledge: Sendable {
         /// Nil until they have been detected.
         package var abilities: Abilities?
         /// The context length, if the server does not list it.
-        var contextTokens: Int?
+        package var contextTokens: Int?
         /// The digest of the weights' file, if the server does not list it.
         var digest: String?
         package var probe = ProbeSchedule()

@@ -37,9 +37,15 @@ package protocol RequestGuard: Sendable {
     var editedFields: [StaticString] { get }
     /// A chat or a completion in the form that the server obeys; nil if it has that form.
     func edited(_ request: WireValue, abilities: Abilities) -> WireValue?
-    /// A request that the server refuses if it would shorten this one's prompt; nil if that has no prompt.
+    /// A request that shows whether the server would shorten this one's prompt; nil if that has no prompt.
     func lengthCheck(of request: WireValue, path: String, model: String) -> ServerRequest?
     func promptLength(by responseToLengthCheck: BufferedHTTPResponse) -> PromptLength
+    /// Whether a request needs the whole response to its check. Otherwise only a refusal counts.
+    var requiresLengthCheck: Bool { get }
+}
+
+extension RequestGuard {
+    package var requiresLengthCheck: Bool { false }
 }
 
 /// What a server has said of a prompt.
@@ -47,4 +53,8 @@ package enum PromptLength: Sendable {
     case fits, tooLong
     /// It has refused the check in unknown words, which may mean that the prompt is too long.
     case unknown
+    /// It has counted the tokens of the longest prompt.
+    case tokens(Int)
+    /// It has failed to make the check.
+    case unanswered
 }

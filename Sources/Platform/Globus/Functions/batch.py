@@ -233,6 +233,9 @@ def meshnode_batch(order: "dict[str, Any]") -> "dict[str, Any]":
         withheld = rules.get("removed", []) + rules.get("refused", [])
         return {name: value for name, value in body.items() if name not in withheld}
 
+    def has_numbers(value: Any) -> bool:
+        return isinstance(value, list) and any(isinstance(item, (int, float)) or has_numbers(item) for item in value)
+
     def read(line: str, seen: set[str]) -> tuple[str, str, bytes]:
         """The parts of a line that can be asked; ValueError with what is wrong otherwise."""
         request = json.loads(line)
@@ -247,6 +250,8 @@ def meshnode_batch(order: "dict[str, Any]") -> "dict[str, Any]":
             raise ValueError("the url is none that batches can ask")
         if not isinstance(body, dict):
             raise ValueError("the body is no object")
+        if url == "/v1/embeddings" and has_numbers(body.get("input")) and body.get("native_tokens") is not True:
+            raise ValueError('the input is token numbers: send text, or add "native_tokens": true to the model\'s own')
         return name, url, json.dumps(dict(screen(body), model=model, stream=False, **cache_fields)).encode()
 
     def ask(

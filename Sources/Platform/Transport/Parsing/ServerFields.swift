@@ -52,6 +52,8 @@ public enum ServerFields {
         (.removed, ["n_cache_reuse"]),
         // Names that all users of a server share.
         (.removed, ["rid", "request_id", "session_id", "bootstrap_port", "bootstrap_room"]),
+        // A statement for the node.
+        (.removed, ["native_tokens"]),
         // How the model is loaded, and whether the server profiles itself.
         (.removed, ["keep_alive", "options", "profile", "profile_all_stages"]),
         (
