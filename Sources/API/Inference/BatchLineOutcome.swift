@@ -60,11 +60,12 @@ package final class BatchLineAttempt {
     package internal(set) var inheritedLabel = DataLabel()
     /// The defaults of a model group that were added to the line, as a JSON object.
     package internal(set) var addedDefaults = "{}"
-    /// Whether the batch keeps one variant, and which, once a line has been answered.
-    package var keepsVariant = false
-    package var keptVariant: KeptVariant?
-    /// Where the line was routed, if its batch keeps one variant.
-    var routes: ModelRoutes?
+    /// Nil if the line may go to any variant.
+    package var variants: (any BatchVariants)?
+    /// The name of the line's model and what it stood for, if its batch keeps one variant.
+    var target: (name: String, routes: ModelRoutes)?
+    /// What has answered, as in the response's headers.
+    var origin: (site: String, variant: String)?
     /// Whether servers have failed any of the batch's attempts in this run.
     package var followsFailure = false
     /// What the router begins with.
@@ -97,6 +98,12 @@ package final class BatchLineAttempt {
 
     /// Whether the line's last attempt has failed, if it is `broken`.
     package var isExhausted: Bool { mayFail && failures >= attemptsLeft }
+
+    /// Has the line sent again, although it was answered.
+    func discardAnswer(because reason: String) {
+        outcome = .noCapacity
+        self.reason = reason
+    }
 
     /// Returns whether the line is sent again.
     func record(_ failure: RoutingFailure, _ history: AttemptHistory) -> Bool {

@@ -29,6 +29,9 @@ extension NodeAPI {
     package func serve(_ call: Call, _ work: InferenceWork) async {
         do throws(APIError) {
             try await perform(work, for: call)
+            if let attempt = call.lineAttempt, call.sink.status < 300 {
+                await keepVariant(answering: attempt, on: work.route)
+            }
         } catch {
             await reject(call, error)
         }
@@ -57,7 +60,9 @@ extension NodeAPI {
         let parsed = try await parse(call, route, prepare)
         if let line = parsed.draft.background { return try await startInBackground(parsed, as: line, call) }
         if let group = group(called: parsed.modelName(in: call), for: parsed.draft.needs.user) {
-            return try await dispatch(parsed, to: group, call)
+            let kept = call.lineAttempt?.variants?.variant(for: parsed.modelName(in: call))
+            let members = kept.map { [$0.model] } ?? group.memberNames
+            return try await dispatch(parsed, to: ModelGroup(name: group.name, memberNames: members, site: group.site), call)
         }
         try await dispatch(try request(parsed, for: call), call)
     }
@@ -264,6 +269,9 @@ extension NodeAPI {
             scan.maxTokens ?? Self.maxEstimatedOutputTokens, typicalTokens ?? scan.maxTokens ?? Self.defaultOutputTokens,
             Self.maxEstimatedOutputTokens)
         try checkKey(call.caller, model: routes.id)
+        if let attempt = call.lineAttempt {
+            try bindToVariant(attempt, &needs, name: parsed.modelName(in: call), on: route, at: routes)
+        }
         let request = InferenceRequest(
             call.inFlight, route: route, body: parsed.body, modelRange: parsed.facts.model, needs: needs, id: call.id,
             user: call.caller?.name ?? "", startedAt: call.startedAt, deadline: parsed.draft.deadline)
@@ -427,6 +435,7 @@ extension Call {
     fileprivate func fields(_ sink: any ResponseSink, origin: ResponseOrigin?) {
         fields(sink)
         guard let origin else { return }
+        lineAttempt?.origin = (origin.site, origin.variant)
         sink.field("X-Mesh-Site", origin.site)
         sink.field("X-Mesh-Variant", origin.variant)
         sink.field("X-Mesh-Route", origin.route)

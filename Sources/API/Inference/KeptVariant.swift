@@ -30,7 +30,7 @@ package struct KeptVariant: Codable, Sendable, Equatable {
         guard admits(weights) else { return false }
         if first.compared(to: weights) == .same {
             first = first.completed(by: weights)
-        } else if !route.fallsBack {
+        } else if route.makesVectors {
             return false
         } else if let index = others.firstIndex(where: { $0.compared(to: weights) == .same }) {
             others[index] = others[index].completed(by: weights)
@@ -53,7 +53,7 @@ package struct KeptVariant: Codable, Sendable, Equatable {
     fileprivate func bind(_ needs: inout RequestNeeds, on route: InferenceRoute, among allowed: [Candidate]) throws(APIError)
     {
         // Vectors are of no use together unless their weights are known to be the same.
-        let binding = VariantBinding(first, route.fallsBack ? .notDifferent : .same)
+        let binding = VariantBinding(first, route.makesVectors ? .same : .notDifferent)
         let bound = allowed.filter { binding.admits($0.weights) }
         let admitted = bound.filter { admits($0.weights) }
         guard !admitted.isEmpty else {
@@ -65,32 +65,45 @@ package struct KeptVariant: Codable, Sendable, Equatable {
     }
 }
 
+/// The variants that one batch keeps, by the model's name in its lines.
+package protocol BatchVariants: Sendable {
+    /// Nil until a line has been answered.
+    func variant(for name: String) -> KeptVariant?
+    /// Durably records what has answered a line.
+    ///
+    /// - Returns: nil, or why the batch cannot take that answer.
+    func keep(_ weights: Weights, for name: String, on route: InferenceRoute) async -> String?
+}
+
 extension NodeAPI {
     /// Binds a batch's line to the variant that its batch keeps. Until a line is answered, that is the one which would be best to keep.
     @inline(never)
-    func keepVariant(
-        of attempt: BatchLineAttempt, _ needs: inout RequestNeeds, on route: InferenceRoute, at routes: ModelRoutes
-    )
-        throws(APIError)
-    {
-        guard attempt.keepsVariant else { return }
-        attempt.routes = routes
+    func bindToVariant(
+        _ attempt: BatchLineAttempt, _ needs: inout RequestNeeds, name: String, on route: InferenceRoute,
+        at routes: ModelRoutes
+    ) throws(APIError) {
+        guard let variants = attempt.variants else { return }
+        attempt.target = (name, routes)
         let allowed = usableOffers(routes.candidates, for: needs)
         // The router then says what forbids the line.
         guard !allowed.isEmpty else { return }
-        if let kept = attempt.keptVariant { return try kept.bind(&needs, on: route, among: allowed) }
+        if let kept = variants.variant(for: name) { return try kept.bind(&needs, on: route, among: allowed) }
         // The site chooses for embeddings. After a failure any variant may be the first, since the best may never answer.
-        guard route.fallsBack, needs.variantID == nil, !attempt.followsFailure else { return }
+        guard !route.makesVectors, needs.variantID == nil, !attempt.followsFailure else { return }
         let able = allowed.filter { meshState.choice.exclusion(of: $0, for: needs) == nil }
         let best = able.first { !$0.isRemote } ?? able.max { $0.load.sample().slots < $1.load.sample().slots }
         if let best { needs.variant = VariantBinding(best.weights, .notDifferent) }
     }
 
-    /// The weights that have answered a line, from the headers of its response.
-    package func weights(answering attempt: BatchLineAttempt, site: String, variant: String) -> Weights? {
-        guard let routes = attempt.routes else { return nil }
+    /// Lets the batch keep the variant that has answered a line. If another has answered first, the line runs again.
+    func keepVariant(answering attempt: BatchLineAttempt, on route: InferenceRoute) async {
+        guard attempt.outcome == nil, let variants = attempt.variants, let target = attempt.target,
+            let origin = attempt.origin
+        else { return }
         // A line that has waited may have gone to a candidate that is newer than its routes.
-        let candidates = routes.candidates + (meshState.view.routes[routes.id]?.candidates ?? [])
-        return candidates.first { $0.node.siteName == site && $0.variantText == variant }?.weights
+        let candidates = target.routes.candidates + (meshState.view.routes[target.routes.id]?.candidates ?? [])
+        let answering = candidates.first { $0.node.siteName == origin.site && $0.variantText == origin.variant }
+        guard let answering, let reason = await variants.keep(answering.weights, for: target.name, on: route) else { return }
+        attempt.discardAnswer(because: reason)
     }
 }

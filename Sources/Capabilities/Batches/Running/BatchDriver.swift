@@ -36,7 +36,8 @@ struct BatchDriver: Sendable {
             }
             // Use a monotonic deadline, so that a clock jump cannot end the batch.
             let remainingSeconds = job.manifest.expiresAt - min(job.manifest.expiresAt, wallSeconds())
-            let run = BatchRun(positions, job.tally, slots: slots, now: context.loop.now)
+            let variants: (any BatchVariants)? = job.keepsVariant ? StoredVariants(of: job, in: manager.store) : nil
+            let run = BatchRun(positions, job.tally, slots: slots, variants: variants, now: context.loop.now)
             job.begin(run, until: context.loop.now &+ remainingSeconds * 1_000_000_000)
             try await runLines(context)
         } catch { await end(after: error) }

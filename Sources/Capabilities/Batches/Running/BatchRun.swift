@@ -126,13 +126,19 @@ final class BatchRun: Sendable {
     static let minStragglerNanoseconds: UInt64 = 5_000_000_000
 
     private let state: Locked<State>
+    private let variants: (any BatchVariants)?
 
     /// - Parameters:
     ///   - positions: the lines still to run.
     ///   - tally: the counts for finished lines.
     ///   - slots: the total slots that sites advertise; 0 if none does.
+    ///   - variants: nil if any variant may answer.
     ///   - now: monotonic nanoseconds.
-    init(_ positions: [BatchInput.Position], _ tally: BatchTally, slots: Int = 0, now: UInt64) {
+    init(
+        _ positions: [BatchInput.Position], _ tally: BatchTally, slots: Int = 0, variants: (any BatchVariants)? = nil,
+        now: UInt64
+    ) {
+        self.variants = variants
         state = Locked(
             State(
                 limiter: LaneLimiter(slots: slots, now: now), positions: positions, progressAt: now,
@@ -345,6 +351,7 @@ final class BatchRun: Sendable {
         let attempt = BatchLineAttempt(
             attemptsLeft: LineFailures.maxAttempts - count, mayFail: mayFail, hasAnswers: hasAnswers,
             didBothCopiesCrash: isConvicted)
+        attempt.variants = variants
         attempt.followsFailure = state.withLock { $0.hasFailedAttempt }
         return attempt
     }

@@ -45,11 +45,9 @@ struct LineResponse: Sendable {
         var response = Array(#"{"status_code":\#(status),"request_id":"\#(jsonEscaped(requestID))","body":"#.utf8)
         response += bodyAsJSON
         // Not in the line's own `mesh`: earlier releases take a line with further members there for a truncated one.
-        if let answeredAt {
-            response += #","mesh":{"variant":\#(jsonQuoted(variant)),"answered_at":\#(answeredAt),"#.utf8
-            response += #""defaults":\#(defaults)}"#.utf8
-        }
-        response.append(UInt8(ascii: "}"))
+        response += #","mesh":{"variant":\#(jsonQuoted(variant))"#.utf8
+        if let answeredAt { response += #","answered_at":\#(answeredAt),"defaults":\#(defaults)"#.utf8 }
+        response += "}}".utf8
         return (record, record.text(tag: tag, customID: customID, response: response, error: Self.null))
     }
 
