@@ -21,11 +21,8 @@ extension NodeAPI {
             return routes.candidates.contains { $0.maxContextTokens > tried }
         }
 
-        /// False if it would be asked although it is known to lack tools, or to do badly what the request needs.
-        func isSound(hasTools: Bool) -> Bool {
-            (!hasTools || needs.capabilities.contains(.tools))
-                && needs.reliable.contains(needs.capabilities.intersection(routes.unreliable))
-        }
+        /// False if it would be asked although it seems to lack tools.
+        func isSound(hasTools: Bool) -> Bool { !hasTools || needs.capabilities.contains(.tools) }
 
         func fallback(to later: [Member]) -> GroupFallback {
             var fallback = GroupFallback()

@@ -240,8 +240,10 @@ extension NodeAPI {
             }
             needs.capabilities.remove(.images)
         }
-        // A server without a tool parser still takes some requests with tools, and says what is missing for the others.
-        if scan.hasTools, !routes.offers(.tools), routes.candidates.contains(where: { $0.variant.lacks.contains("tools") }) {
+        // Unless a probe has seen it fail, a server that seems to lack tools is asked, and says what is missing.
+        if scan.hasTools, !routes.offers(.tools), !routes.withdrawn.contains(.tools),
+            routes.candidates.contains(where: { $0.variant.lacks.contains("tools") })
+        {
             needs.capabilities.remove(.tools)
         }
         // Texts are counted in order to split those that are too long.
@@ -251,7 +253,7 @@ extension NodeAPI {
         }
         needs.promptTokens = scan.estimatedPromptTokens
         needs.bodyBytes = bytes.count
-        if !routes.unreliable.isEmpty { parsed.avoidUnreliableSites(of: routes, in: &needs, call, meshState) }
+        if routes.withdrawn.contains(.reasoning) { needs.asksToThink = route.asksToThink(bytes, prompt: scan.prompt) }
         return needs
     }
 
@@ -315,7 +317,7 @@ extension NodeAPI {
     /// Passes a backend's final error response on to the client, or throws the mesh's own error.
     @inline(never)
     private func report(_ failure: RoutingFailure, _ call: Call) async throws(APIError) {
-        guard let response = failure.upstreamResponse else { throw APIError(failure) }
+        guard let response = failure.serverResponse else { throw APIError(failure) }
         await call.sink.respond(
             status: response.status, contentType: "application/json",
             body: call.dialect.reshaped(response.body, status: response.status)

@@ -292,7 +292,7 @@ struct JobDriver {
     private mutating func report(_ event: Planner.Event, _ job: Job, of model: JobModel, reason: String) {
         let reportedLog = model.state.withLock { state in
             state.events[event, default: 0] += 1
-            return state.logs[job.name]
+            return state.logs[job.name]?.text(ofJobNamed: job.name)
         }
         let line = "job \(event.rawValue): \(reason); model=\(model.id) job=\(job.id ?? job.name)"
         guard event == .failed else { return log.info(line) }

@@ -44,10 +44,8 @@ final class JobModel: Sendable {
         var supersededAt = 0.0
         /// Servers that are no longer attached, and still have requests.
         var leaving: [AttachedServer] = []
-        /// The end of each job's log, as the job has reported it.
-        var logs: [String: String] = [:]
-        /// The same as it was when the server attached, and so before any prompt.
-        var startLogs: [String: String] = [:]
+        /// By job, from its reports.
+        var logs: [String: JobLog] = [:]
         var directives: [Planner.Directive] = []
         /// Whether something has changed that must be stored at once.
         var hasChanged = false
@@ -319,7 +317,6 @@ final class JobModel: Sendable {
         }
         for name in state.logs.keys where state.job(name) == nil && state.attachments[name] == nil {
             state.logs[name] = nil
-            state.startLogs[name] = nil
         }
         for name in state.formerAccess.keys where state.job(name).map({ $0.hasEnded || !$0.isAtFormerScheduler }) ?? true {
             state.formerAccess[name] = nil

@@ -77,17 +77,12 @@ extension JobsCapability {
             404, code: "job_not_found", parameter: "job", "this node has no job \(text.prefix(200)): see meshnode jobs")
     }
 
-    /// Behind an endpoint, the node has no account on the cluster, and shows no line that could quote a prompt.
     private func logSources(ofJobNamed name: String, of model: JobModel) -> (reported: String?, launcher: (any Launcher)?) {
         let state = model.state.withLock { $0 }
-        guard let job = state.job(name) else { return (state.logs[name], nil) }
+        let reported = state.logs[name]?.text(ofJobNamed: name)
+        guard let job = state.job(name) else { return (reported, nil) }
         let submitter = job.sharedJob.flatMap { shared in models.first { $0.sharedJob == shared } } ?? model
-        let scheduler = submitter.scheduler(of: job)
-        // A shared job that was removed may have had an endpoint.
-        let mayHaveEndpoint = scheduler.access.endpoint != nil || scheduler.access.sharedJob != nil
-        guard mayHaveEndpoint, job.hasAttached else { return (state.logs[name], state.launcher) }
-        let rest = "\nmeshnode: the rest is only on the login node, in \(JobScript.logFile(of: name))\n"
-        return (state.startLogs[name].map { $0 + rest }, scheduler.launcher)
+        return (reported, submitter.scheduler(of: job).launcher)
     }
 
     private func showLog(_ call: HTTPCall) async throws(APIError) {

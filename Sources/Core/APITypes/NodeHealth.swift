@@ -23,6 +23,8 @@ package struct NodeHealth: Codable, Sendable, Equatable {
     package var outcomes: [RequestCounts]?
     /// The models for which its users have waited too long. It comes with `outcomes`.
     package var overdueWaits: [OverdueWait]?
+    /// Absent from 0.5, whose reasons of failures and waits may be a server's words.
+    package var hasOwnReasons: Bool? = true
     /// Whether peers have tried to connect to it and none has succeeded.
     package var isUnreachable: Bool?
     /// Whether a second machine runs under its name.
@@ -71,6 +73,15 @@ package struct NodeHealth: Codable, Sendable, Equatable {
         self.stateFreeBytes = stateFreeBytes
         self.heldEntries = heldEntries
         self.globusQueueSeconds = globusQueueSeconds
+    }
+
+    /// Replaces the reasons that could quote a user's request.
+    package mutating func removeServerWords() {
+        guard hasOwnReasons != true else { return }
+        let notice = "the reason is not shown, since a node of 0.5 may quote a request"
+        if lastFailure != nil { lastFailure = notice }
+        for index in (outcomes ?? []).indices where outcomes?[index].reason != nil { outcomes?[index].reason = notice }
+        for index in (overdueWaits ?? []).indices { overdueWaits?[index].reason = notice }
     }
 
     package mutating func addModelWithoutScheduler(_ id: String, because reason: String) {

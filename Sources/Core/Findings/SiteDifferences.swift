@@ -33,7 +33,7 @@ struct SiteDifferences {
         let place = offer.place
         return (place.probe?.faults ?? []).map { fault in
             let withdrawn = fault.capability.names.first(where: place.withdrawn.contains)
-            let effect = withdrawn.map { ", so requests that need \($0) go to other sites if they can" } ?? ""
+            let effect = withdrawn.map { ", so requests that need \($0) go to other sites, or are refused" } ?? ""
             return .warn(
                 "probe", "\(offer.model) at \(place.name): \(fault.symptom)\(effect)",
                 ProbeRules.advice(on: fault, engine: offer.engine) + " there"

@@ -37,7 +37,7 @@ package enum GatewayError: Equatable {
     package static let retryAfterSeconds = 5
 
     /// The error of a server behind it, with a body in OpenAI's format.
-    case relayed(status: Int, body: String)
+    case relayed(status: Int, body: [UInt8])
     case accountRefused
     /// The site's settings name something that the gateway does not have.
     case misconfigured

@@ -8,6 +8,20 @@ public enum ProbeFault: String, CaseIterable, Codable, Sendable {
     case markersInText, reasoningInText, noToolParser, callAsText, callLost, toolResultRejected, schemaIgnored
     /// The servers of one pool count the same conversation differently.
     case serversDiffer
+
+    /// What users meet.
+    package var symptom: String {
+        switch self {
+        case .markersInText: "answers contain the markers of a chat template"
+        case .reasoningInText: "reasoning arrives as part of the answer"
+        case .noToolParser: "its server has no parser for tool calls"
+        case .callAsText: "tool calls arrive as text"
+        case .callLost: "tool calls get lost: the answer has neither a call nor text"
+        case .toolResultRejected: "its server rejects the result of a tool call"
+        case .schemaIgnored: "answers do not follow their JSON schema"
+        case .serversDiffer: "its servers seem to have different chat templates"
+        }
+    }
 }
 
 /// The fixed conversations whose prompt tokens are counted. Nodes compare the counts, so a changed conversation needs a new name.

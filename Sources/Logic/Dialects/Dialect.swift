@@ -33,7 +33,7 @@ public enum Dialect: Sendable {
     }
 
     /// An error's message in the words by which this dialect's clients recognize it.
-    package func worded(_ message: String, code: String?) -> String {
+    func worded(_ message: String, code: String?) -> String {
         code == ContextOverflow.code ? ContextOverflow.message(message, in: self) : message
     }
 
@@ -67,7 +67,7 @@ public enum Dialect: Sendable {
         if self != .first, ContextOverflow.isReported(status: status, body, serverPhrases: overflowPhrases) {
             let text = error(
                 status: 400, type: "invalid_request_error", code: ContextOverflow.code,
-                parameter: root?["error"]?["param"]?.text ?? parsed.parameter, message: parsed.message)
+                parameter: root?["error"]?["param"]?.text ?? parsed.parameter?.text, message: parsed.message.text)
             return Array(text.utf8)
         }
         switch self {
@@ -76,21 +76,26 @@ public enum Dialect: Sendable {
             if root?["error"]?["message"]?.text != nil { return body }
             let type = root?["error_type"]?.text ?? root?["type"]?.text ?? Self.openAIType(status)
             return Array(
-                error(status: status, type: type, code: parsed.code, parameter: parsed.parameter, message: parsed.message)
-                    .utf8)
+                error(
+                    status: status, type: type, code: parsed.code?.text, parameter: parsed.parameter?.text,
+                    message: parsed.message.text
+                )
+                .utf8)
         // vLLM's own route has the shape, but Python's names for the types.
         case .anthropic where root?["type"]?.text == "error" && root?["error"]?["type"]?.text?.hasSuffix("Error") != true:
             return body
         case .first where root?["error"]?["info"] != nil: return body
         // vLLM's code only repeats the status; FIRST uses this code for any error from a server.
-        case .first where parsed.code.flatMap({ Int($0) }) != nil || [nil, ContextOverflow.code].contains(parsed.code):
+        case .first
+        where parsed.code.flatMap({ Int($0.text) }) != nil || [nil, ContextOverflow.code].contains(parsed.code?.text):
             parsed.code = "internal_endpoint_error"
         default: break
         }
         // llama.cpp's code only repeats the status; the cause is in its type.
-        let code = parsed.code.flatMap { Int($0) == nil ? $0 : nil } ?? root?["error"]?["type"]?.text
+        let code = parsed.code.flatMap { Int($0.text) == nil ? $0.text : nil } ?? root?["error"]?["type"]?.text
         return Array(
-            error(status: status, type: "", code: code, parameter: parsed.parameter, message: parsed.message).utf8)
+            error(status: status, type: "", code: code, parameter: parsed.parameter?.text, message: parsed.message.text).utf8
+        )
     }
 
     /// The final event of a stream that cannot continue, so that it is neither cut silently nor looks complete.
@@ -98,7 +103,7 @@ public enum Dialect: Sendable {
     /// - Parameters:
     ///   - error: The members of the error object, in OpenAI's order, without the braces.
     ///   - stream: What the client has received so far.
-    package func lastEvent(_ error: String, of stream: BrokenStream = BrokenStream()) -> String {
+    func lastEvent(_ error: String, of stream: BrokenStream = BrokenStream()) -> String {
         switch self {
         case .openAI, .first: "data: {\"error\":{\(error)}}\n\n"
         case .anthropic: "event: error\ndata: {\"type\":\"error\",\"error\":{\(error)}}\n\n"
@@ -153,8 +158,8 @@ package struct BrokenStream {
 extension ErrorBody {
     /// The code by which clients know the error.
     func clientCode(overflowPhrases: [StaticString]) -> String? {
-        ContextOverflow.isReported(status: status, Array(message.utf8), serverPhrases: overflowPhrases)
-            ? ContextOverflow.code : code
+        ContextOverflow.isReported(status: status, Array(message.text.utf8), serverPhrases: overflowPhrases)
+            ? ContextOverflow.code : code?.text
     }
 }
 

@@ -26,7 +26,7 @@ extension ReceiptTrail.End {
         case .refused: self = .refused
         case .clientGone: self = .clientGone
         case .failed(let failure): self = .failed(failure.message)
-        case .interrupted(let broken), .broken(let broken): self = .interrupted(broken.summary)
+        case .interrupted(let broken), .broken(let broken): self = .interrupted(broken.message)
         }
     }
 }

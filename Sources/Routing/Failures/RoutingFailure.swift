@@ -1,5 +1,6 @@
 import APITypes
 import CLinux
+import Dialects
 import Gossip
 import Selection
 
@@ -67,7 +68,10 @@ public struct RoutingFailure: Error, Sendable {
         /// The site where the requested model is starting, if any.
         var site: String?
         public var status: Int
+        /// The node's own words. Receipts, findings and other users may show them.
         public var message: String
+        /// What a server has said, which the caller gets after `message`.
+        var words: ServerWords?
         public var retryAfterSeconds: Int?
         /// Seconds until the model is expected to run, or nil if unknown.
         public var etaSeconds: Double?
@@ -105,6 +109,15 @@ extension RoutingFailure {
         if self.kind == .peerBlocked || self.kind == .peerRevoked { return true }
         // A late first byte may be that of a slow request.
         return self.kind == .unreachable && self.upstreamResponse == nil && self.status != 504
+    }
+
+    /// The response for the caller, if it has a server's words. Nil if the node's own error says all.
+    package var serverResponse: (status: Int, body: [UInt8])? {
+        if let response = self.upstreamResponse { return (response.status, response.body) }
+        guard let words = self.words else { return nil }
+        let error = ErrorBody(
+            status: self.status, code: ServerWords(self.kind.rawValue), message: ServerWords(self.message, quoting: words))
+        return (self.status, error.openAI(type: "server_error"))
     }
 
     /// Never reaches a client: the caller of the server sends the request again.

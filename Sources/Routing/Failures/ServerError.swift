@@ -54,8 +54,9 @@ package struct ServerError {
         if isEndpointFault || words.failureStatuses.contains(status) { return .broken }
         switch status {
         case 429, 503: return .busy
-        case 400 where words.lacksToolParser(message), 500 where words.lacksToolParser(message): return .lacksTools
-        case 400 where words.lacksModel(message), 404 where words.lacksModel(message): return .lacksModel
+        case 400 where message.satisfies(words.lacksToolParser), 500 where message.satisfies(words.lacksToolParser):
+            return .lacksTools
+        case 400 where message.satisfies(words.lacksModel), 404 where message.satisfies(words.lacksModel): return .lacksModel
         case _ where ContextOverflow.isReported(status: status, body): return .promptTooLong
         case 413: return .tooLargeForSite
         case ..<500, 501: return .badRequest
@@ -73,7 +74,7 @@ package struct ServerError {
         contentType = "application/json"
     }
 
-    private var message: String { ErrorBody(status: status, body: body, otherwise: "").message }
+    private var message: ServerWords { ErrorBody(status: status, body: body, otherwise: "").message }
 
     private func contains(anyOf phrases: [StaticString]) -> Bool {
         body.withUnsafeBytes { phrases.contains(where: $0.contains(text:)) }
@@ -83,7 +84,6 @@ package struct ServerError {
 extension RoutingFailure {
     /// The failure for a server's error. It carries the response, which the client gets if no other candidate does better.
     init(_ error: ServerError, _ cause: ServerError.Cause, site: String) {
-        // Show operators the server's message only if it comes from a node. A server's message could quote the prompt.
         let general = "the server at site \(site) answered \(error.status)"
         var response = (status: error.status, contentType: error.contentType, body: error.body)
         switch cause {
@@ -92,14 +92,11 @@ extension RoutingFailure {
             response.status = 400
             self.init(.contextTooShort, status: response.status, "the prompt is too long for the variant at site \(site)")
         case .badRequest where error.status >= 500:
-            let message = ErrorBody(
-                status: error.status, body: error.body, otherwise: "the server at site \(site) cannot do this"
-            ).message
+            let message = "the server at site \(site) cannot do this"
             self.init(.unsupported, status: 400, message)
-            let text = Dialect.openAI.error(
-                status: 400, type: "invalid_request_error", code: Kind.unsupported.rawValue, parameter: nil, message: message
-            )
-            response = (400, "application/json", Array(text.utf8))
+            let words = ErrorBody(status: error.status, body: error.body, otherwise: message).message
+            let rejection = ErrorBody(status: 400, code: ServerWords(Kind.unsupported.rawValue), message: words)
+            response = (400, "application/json", rejection.openAI(type: "invalid_request_error"))
         case .badRequest: self.init(.unsupported, status: error.status, general)
         case .lacksModel, .lacksTools:
             let lacks = cause == .lacksModel ? "does not have the model" : "has no parser for tool calls"
@@ -111,11 +108,17 @@ extension RoutingFailure {
             self.isSpecificToSite = true
         case .busy, .broken:
             if ErrorWords.all.failureStatuses.contains(error.status) { response.status = 502 }
-            let parsed = ErrorBody(status: error.status, body: error.body, otherwise: general)
-            let isFromNode = parsed.code == Kind.overloaded.rawValue || parsed.code == Kind.noneRunning.rawValue
+            // Another node's message may quote its server, so only its code is taken.
+            let code = ErrorBody(status: error.status, body: error.body).code
+            let message =
+                switch code {
+                case ServerWords(Kind.overloaded.rawValue): "site \(site) is at capacity: no slot became free in time"
+                case ServerWords(Kind.noneRunning.rawValue): "the model is not running at site \(site)"
+                default: general
+                }
             self.init(
-                cause == .busy ? .overloaded : .unreachable, status: response.status,
-                isFromNode ? String(parsed.message.prefix(300)) : general, retryAfterSeconds: error.retryAfterSeconds)
+                cause == .busy ? .overloaded : .unreachable, status: response.status, message,
+                retryAfterSeconds: error.retryAfterSeconds)
             if error.isEndpointFault { self.isServerDown = true }
         }
         self.upstreamResponse = response

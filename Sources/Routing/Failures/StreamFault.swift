@@ -8,9 +8,12 @@ import Transport
 struct StreamBreak: Sendable, Equatable {
     private static let opening = "The response was interrupted at site "
 
+    /// One of the node's own codes, and its own words.
     var code: String
     var message: String
     var site: String
+    /// What a server or another node has said. The caller gets that in place of `message`.
+    var words: ServerWords?
     /// Set for the entry node, if servers have died under the request.
     var history: AttemptHistory?
 
@@ -25,33 +28,40 @@ struct StreamBreak: Sendable, Equatable {
     /// A node that has no memory for one user's response still serves others.
     var isFaultOfSite: Bool { !isCausedByRequest && code != RoutingFailure.Kind.overloaded.rawValue }
 
-    /// The reason for operators. A server's rejection could quote the prompt.
-    var summary: String { isRefusal ? "the server rejected the request" : message }
-
     /// The message for the client.
-    func sentence(in dialect: Dialect) -> String { "\(Self.opening)\(site): \(dialect.worded(message, code: code))." }
+    func sentence(in dialect: Dialect) -> ServerWords {
+        let reason = dialect.worded(words ?? ServerWords(message), code: ServerWords(code))
+        return "\(Self.opening)\(site): \(reason)."
+    }
 }
 
 extension StreamBreak {
     init(_ failure: RoutingFailure, site: String) {
         self.init(code: failure.kind.rawValue, message: failure.message, site: site)
+        words = failure.words.map { ServerWords(failure.message, quoting: $0) }
     }
 
-    /// The break that a stream reported. A node's report is a whole `sentence` already.
+    /// The break that a stream reported.
     init(_ fault: StreamFault, site: String) {
-        self.init(code: fault.code, message: fault.message, site: site)
-        if message.hasPrefix(Self.opening), let colon = message.firstRange(of: ": ") {
-            message = String(message[colon.upperBound...])
-        }
-        if message.hasSuffix(".") { message.removeLast() }
+        self.init(code: fault.code, message: fault.message, site: site, words: fault.words?.map(Self.reason))
+        if isRefusal { message = "the server rejected the request" }
+    }
+
+    /// A node's report is a whole `sentence` already.
+    private static func reason(in sentence: String) -> String {
+        var reason = sentence[...]
+        if reason.hasPrefix(opening), let colon = reason.firstRange(of: ": ") { reason = reason[colon.upperBound...] }
+        return String(reason.hasSuffix(".") ? reason.dropLast() : reason)
     }
 }
 
 /// Why a stream is invalid from some event on.
 struct StreamFault: Equatable {
-    /// The error code and message for the final event.
+    /// One of the node's own codes, and its own words.
     var code: String
     var message: String
+    /// The message of the error event, if there was one.
+    var words: ServerWords?
     /// The status and body with which the server would have reported it before the stream. Nil if there was no error event.
     var status: Int?
     var body: [UInt8] = []
@@ -83,13 +93,14 @@ extension StreamFault {
     private init(type: String?, error: WireValue) {
         let status = Self.status(of: error)
         let isFromNode = error["type"]?.text == "mesh_stream_interrupted"
-        let ownCode = error["reason"]?.text ?? (isFromNode ? error["code"]?.text ?? "upstream_lost" : nil)
+        let statedCode = error["reason"]?.text ?? (isFromNode ? error["code"]?.text ?? "upstream_lost" : nil)
         let body = WireValue.members(["error": error]).json
-        let code = ownCode.map { String($0.prefix(100)) } ?? StreamErrorCode.of(status: status)
+        let knownCode = statedCode.flatMap { Self.isOwn(code: $0) ? $0 : nil } ?? StreamErrorCode.of(status: status)
+        let code = ContextOverflow.isReported(status: status, body) ? ContextOverflow.code : knownCode
+        let words = error.text.map { ServerWords($0) } ?? error["message"]?.words
         self.init(
-            code: ContextOverflow.isReported(status: status, body) ? ContextOverflow.code : code,
-            message: String((error.text ?? error["message"]?.scalarText ?? "the server reported an error").prefix(2000)),
-            status: status, body: body)
+            code: code, message: "the stream ended with the error \(code)", words: words?.prefix(2000), status: status,
+            body: body)
         if isFromNode { history = error["history"]?.text.flatMap { AttemptHistory($0) } }
         // Clients do not get that member, so the event is written anew.
         guard history == nil else { return }
@@ -99,6 +110,16 @@ extension StreamFault {
             endsStreamIn = type == "error" ? [.anthropic] : [.openAI, .first]
         }
     }
+
+    /// Whether nodes write this code. Any other is a server's text.
+    private static func isOwn(code: String) -> Bool {
+        breakCodes.contains(code) || RoutingFailure.Kind(rawValue: code) != nil
+    }
+
+    private static let breakCodes: Set<String> = [
+        StreamErrorCode.refused, "upstream_error", "upstream_lost", "upstream_stalled", "upstream_truncated",
+        "upstream_incomplete", "upstream_event_too_large", "certificate_ended", "continuation_unfit",
+    ]
 
     /// The fault without the key of its server. An event that quotes the key is written anew.
     func hidingSecrets(of server: InferenceServer?) -> StreamFault {

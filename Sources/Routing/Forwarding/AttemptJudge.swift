@@ -56,7 +56,7 @@ struct AttemptJudge: Sendable {
         switch attempt {
         // An unreachable candidate's state shows that already, and the fault may be this node's.
         case .failed(let failure) where !failure.isUnreached: reason = failure.message
-        case .interrupted(let broken), .broken(let broken): reason = broken.summary
+        case .interrupted(let broken), .broken(let broken): reason = broken.message
         default: return
         }
         recent.attemptFailed(candidate.variant.id, at: candidate.node.siteName, reason, now: now)

@@ -141,10 +141,10 @@ extension Forwarder {
         server.hidingSecrets(in: await drain(connection, limit: RelayLimits.maxErrorBytes))
     }
 
-    /// Tells the operators that a server refuses the site's account. Its words are for them alone.
+    /// Tells the operators that a server refuses the site's account.
     private func record(_ refusal: AccountRefusal, _ error: ServerError, at server: InferenceServer) -> RoutingFailure {
         let message = "the server of site \(state.me.site) \(refusal.symptom)"
-        server.report("\(message): \(ErrorBody(status: error.status, body: error.body).message.prefix(300))")
+        server.report("\(message): it answered \(error.status)")
         server.accountRefusal = refusal
         var failure = RoutingFailure(.unreachable, status: 502, message)
         failure.isAccountRefused = true
@@ -222,12 +222,12 @@ extension GatewayErrorAction {
             return .failed(failure)
         case .respond(let status, let body):
             if request.attempt.adaptation != nil, let model = request.attempt.model,
-                (try? await request.applyFallback(after: Array(body.utf8), by: model)) == true
+                (try? await request.applyFallback(after: body, by: model)) == true
             {
                 return .failed(.adapted)
             }
             return await request.refuse(
-                with: ServerError(status: status, body: Array(body.utf8)), site: site, fields: fields)
+                with: ServerError(status: status, body: body), site: site, fields: fields)
         }
     }
 }

@@ -27,13 +27,12 @@ extension Forwarder {
         _ status: Int, _ connection: HTTPClientConnection, _ request: InferenceRequest, _ call: borrowing UpstreamCall,
         site: String
     ) async -> Attempt? {
-        if call.destination.server == nil {
-            request.attempt.isServerDown = connection.head.first(named: "meshnode-outage", in: connection.headBytes) != nil
-            if let history = connection.attemptHistory { await crashes.adopt(history, for: request) }
-            if request.history.crashes.isProven {
-                await drain(connection)
-                return .failed(.crashedServers(request.history.crashes))
-            }
+        guard call.destination.server == nil else { return nil }
+        request.attempt.isServerDown = connection.head.first(named: "meshnode-outage", in: connection.headBytes) != nil
+        if let history = connection.attemptHistory { await crashes.adopt(history, for: request) }
+        if request.history.crashes.isProven {
+            await drain(connection)
+            return .failed(.crashedServers(request.history.crashes))
         }
         if status == 503, let reasonRange = connection.head.first(named: "meshnode-refused", in: connection.headBytes) {
             let reason = UnsafeRawBufferPointer(rebasing: connection.headBytes[reasonRange])
@@ -61,12 +60,13 @@ extension Forwarder {
         let seconds =
             connection.head.first(.retryAfter) == nil
             ? nil : connection.retryAfterSeconds(maximum: QuotaRefusal.maxRetrySeconds)
-        let upstreamError = ErrorBody(
-            status: 429, body: await drain(connection),
-            otherwise: "a quota of site \(site) would be exceeded by this request")
-        let kind: RoutingFailure.Kind =
-            upstreamError.code == RoutingFailure.Kind.quotaSpent.rawValue ? .quotaSpent : .overQuota
-        return RoutingFailure(kind, status: 429, String(upstreamError.message.prefix(2000)), retryAfterSeconds: seconds)
+        // The node refuses before it reads the body, so its message quotes nothing.
+        let body = await drain(connection)
+        let message = ErrorBody.messageForOwnRequest(
+            status: 429, body: body, otherwise: "a quota of site \(site) would be exceeded by this request")
+        let isSpent = ErrorBody(status: 429, body: body).code == ServerWords(RoutingFailure.Kind.quotaSpent.rawValue)
+        return RoutingFailure(
+            isSpent ? .quotaSpent : .overQuota, status: 429, String(message.prefix(2000)), retryAfterSeconds: seconds)
     }
 
     /// The failure for a response that says the site's operator has blocked this node, the user or the model.

@@ -237,7 +237,7 @@ extension Relay {
             case .memoryShortage: RoutingFailure.Kind.overloaded.rawValue
             default: "upstream_lost"
             }
-        return StreamBreak(code: code, message: error.message, site: site)
+        return StreamBreak(code: code, message: error.message, site: site, words: source.wordsOfBreak)
     }
 
     /// Why the incomplete event in `scratch` cannot be held; nil if it can.
@@ -290,10 +290,11 @@ extension InferenceRequest {
     func writeInterruption(
         _ broken: StreamBreak, tokens: Int, of stream: BrokenStream = BrokenStream()
     ) async throws(TransportError) {
-        let error =
-            #""message":"\#(jsonEscaped(broken.sentence(in: dialect)))","type":"mesh_stream_interrupted","param":null,"#
-            + #""code":"\#(jsonEscaped(broken.code))","site":"\#(jsonEscaped(broken.site))","tokensDelivered":\#(tokens)"#
+        let members =
+            #","site":"\#(jsonEscaped(broken.site))","tokensDelivered":\#(tokens)"#
             + (broken.history.map { #","history":"\#($0.text)""# } ?? "")
-        try await finishStream(with: Array(dialect.lastEvent(error, of: stream).utf8))
+        try await finishStream(
+            with: dialect.lastEvent(
+                message: broken.sentence(in: dialect), code: ServerWords(broken.code), members: members, of: stream))
     }
 }

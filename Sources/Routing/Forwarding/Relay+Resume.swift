@@ -1,3 +1,4 @@
+import Dialects
 import LocalModels
 import Selection
 import Transport
@@ -66,7 +67,9 @@ extension Relay {
         request.inFlight.scratch.removeAll()
         if partial.hasOutputFromCurrentSite { return .broken(broken) }
         retract()
-        return .failed(
-            failure ?? RoutingFailure(.unreachable, status: 502, "site \(site) interrupted its response: \(broken.summary)"))
+        var interruption = RoutingFailure(
+            .unreachable, status: 502, "site \(site) interrupted its response: \(broken.message)")
+        interruption.words = broken.words
+        return .failed(failure ?? interruption)
     }
 }

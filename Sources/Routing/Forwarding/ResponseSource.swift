@@ -1,4 +1,5 @@
 import Base
+import Dialects
 import LocalModels
 import Selection
 import Transport
@@ -12,6 +13,8 @@ protocol ResponseSource {
     var announcedLength: Int? { get }
     /// What the head of an error response says. Its body is still to be read.
     var error: ServerError { get }
+    /// What the caller is told after `nextBodyPart` has thrown, if that quotes a server.
+    var wordsOfBreak: ServerWords? { get }
     /// Copies the end-to-end headers, omitting hop-by-hop ones.
     func copyFields(to sink: any ResponseSink, from sender: HeaderForwarding.Party)
     /// The next chunk of the body, or nil at its end. Valid until the next call.
@@ -32,6 +35,7 @@ protocol ResponseSource {
 
 extension ResponseSource {
     var error: ServerError { ServerError(status: status, body: []) }
+    var wordsOfBreak: ServerWords? { nil }
     func didReceiveText() {}
     func takeCompleteBody(limit: Int) -> UnsafeRawBufferPointer? { nil }
     func forward(to forwarder: any BodyForwarder) async {}
@@ -96,6 +100,7 @@ struct TimedResponse<Source: ResponseSource>: ResponseSource {
     var isEventStream: Bool { source.isEventStream }
     var announcedLength: Int? { inFlight.tap.mayChangeLength ? nil : source.announcedLength }
     var error: ServerError { source.error }
+    var wordsOfBreak: ServerWords? { source.wordsOfBreak }
     func copyFields(to sink: any ResponseSink, from sender: HeaderForwarding.Party) {
         source.copyFields(to: sink, from: sender)
     }

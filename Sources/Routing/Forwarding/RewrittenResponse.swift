@@ -28,6 +28,7 @@ final class RewrittenResponse<Source: ResponseSource>: ResponseSource {
     }
 
     var announcedLength: Int? { nil }
+    var wordsOfBreak: ServerWords? { source.wordsOfBreak }
     func copyFields(to sink: any ResponseSink, from sender: HeaderForwarding.Party) {
         source.copyFields(to: sink, from: sender)
     }

@@ -68,6 +68,8 @@ extension LocalRunner {
                 guard triesAnother(after: attempt, at: server, of: model, request, &visit) else { return attempt }
             case .endsTooSoon:
                 if let end = await awaitYoungerServer(of: model, request, until: queues ? patience : 0) { return end }
+            case .failedProbe(let fault):
+                return .failed(visit.lastFailure ?? RoutingFailure(fault, of: model, at: state.me.site))
             case .none where !visit.occupied.isEmpty:
                 let since = visit.waitingSince ?? request.loop.now
                 visit.waitingSince = since

@@ -114,7 +114,7 @@ public final class LocalRunner: Sendable {
         fields: (any ResponseSink) -> Void
     ) async -> Attempt {
         var attempt: Attempt
-        beginRun(of: request, by: model, queues: queues)
+        if let refusal = beginRun(of: request, by: model, queues: queues) { return .failed(refusal) }
         if request.mayNeedAdapting(to: model), let failure = await adapt(request, to: model) {
             attempt = .failed(failure)
         } else if request.needsSlot || request.attempt.adaptation == nil {
@@ -129,15 +129,21 @@ public final class LocalRunner: Sendable {
         return attempt
     }
 
+    /// Returns the failure if the model must not run the request.
     @inline(never)
-    private func beginRun(of request: InferenceRequest, by model: LocalModel, queues: Bool) {
+    private func beginRun(of request: InferenceRequest, by model: LocalModel, queues: Bool) -> RoutingFailure? {
+        let served = model.served
+        if served.hasFailedProbe, let refusal = request.refusal(after: served.variant.probe, of: model, at: state.me.site) {
+            return refusal
+        }
         request.attempt.model = model
         if !request.removals.isEmpty { request.attempt.form.removals = request.removals }
-        request.protectCache(of: model, by: model.cacheProtection, at: state.me, secret: cacheSecret)
+        request.protectCache(of: model, by: model.cacheProtection(of: served), at: state.me, secret: cacheSecret)
         request.attempt.parameters = recorder.parameters(of: request)
         request.attempt.isPreemptible = request.priority == .batch && !queues
         request.earlyHead?.didGetSlot()
         if recorder.isTracing { request.trace?.beginServerCall(now: request.loop.now) }
+        return nil
     }
 
     /// Returns the failure if the request cannot be adapted to the server.

@@ -1,4 +1,5 @@
 import APITypes
+import Dialects
 import Gossip
 import LocalModels
 import Selection
@@ -120,7 +121,6 @@ final class TaskRunner: Sendable {
     private func relay(
         _ task: any SubmittedTask, _ request: InferenceRequest, _ model: LocalModel, fields: (any ResponseSink) -> Void
     ) async -> Attempt {
-        let channel = task.response
         let head: ResponseChannel.Head
         var wait: FirstByteWait?
         do throws(TransportError) {
@@ -138,7 +138,7 @@ final class TaskRunner: Sendable {
                     .unreachable, status: isLate ? 504 : 502, "site \(state.me.site): \(reason) (\(task.logFields))"))
         }
         if head.status == 200 { wait?.recordNonStreamedResponse(now: request.loop.now) }
-        let source = TaskResponse(channel, head, client: request.cancellation)
+        let source = TaskResponse(task, head, client: request.cancellation)
         request.inFlight.tap.begin(
             isEventStream: source.isEventStream, publicName: model.publicName, hidesCache: request.hidesCacheEvidence)
         return await forwarder.relay(
@@ -163,15 +163,15 @@ final class TaskRunner: Sendable {
 
 /// A task's response as the relay reads it, whether it came by callback or in the task's result.
 private final class TaskResponse: ResponseSource {
-    private let channel: ResponseChannel
+    private let task: any SubmittedTask
     private let head: ResponseChannel.Head
     private let client: RequestCancellation
     /// The chunk returned last.
     private var chunk = ByteBuffer()
 
     /// - Parameter client: The cancellation of the request that waits for the response.
-    init(_ channel: ResponseChannel, _ head: ResponseChannel.Head, client: RequestCancellation) {
-        self.channel = channel
+    init(_ task: any SubmittedTask, _ head: ResponseChannel.Head, client: RequestCancellation) {
+        self.task = task
         self.head = head
         self.client = client
     }
@@ -179,6 +179,7 @@ private final class TaskResponse: ResponseSource {
     var status: Int { head.status }
     var isEventStream: Bool { head.contentType.lowercased().hasPrefix("text/event-stream") }
     var announcedLength: Int? { nil }
+    var wordsOfBreak: ServerWords? { task.wordsOfBreak }
     var error: ServerError {
         ServerError(
             status: head.status, contentType: head.contentType, body: [], retryAfterSeconds: head.retryAfterSeconds,
@@ -193,7 +194,7 @@ private final class TaskResponse: ResponseSource {
 
     func nextBodyPart(deadline: UInt64) async throws(TransportError) -> UnsafeRawBufferPointer? {
         chunk.removeAll()
-        guard try await channel.take(into: &chunk, for: client, deadline: deadline) else { return nil }
+        guard try await task.response.take(into: &chunk, for: client, deadline: deadline) else { return nil }
         return chunk.readable
     }
 }

@@ -229,6 +229,7 @@ extension MeshPort {
         request.locate(scan)
         request.isStream = scan.stream
         request.needs.promptTokens = scan.estimatedPromptTokens
+        request.needs.capabilities = request.route.capability
         if scan.hasTools { request.needs.capabilities.insert(.tools) }
         if scan.wantsStructuredOutput { request.needs.capabilities.insert(.structuredOutput) }
         if let routes = state.view.routes[model.id] { state.indexPrompt(of: request, scan, at: routes) }
@@ -297,9 +298,10 @@ extension MeshPort {
         _ failure: RoutingFailure, of request: InferenceRequest, _ exchange: HTTPExchange, _ model: LocalModel
     ) async {
         if exchange.inFlight.isEndedByBlock { return await refuseBlocked(exchange, model) }
-        let status = failure.upstreamResponse?.status ?? failure.status
+        let response = failure.serverResponse
+        let status = response?.status ?? failure.status
         let body =
-            failure.upstreamResponse?.body
+            response?.body
             ?? Array(errorBody(failure.message, type: Self.errorType(of: status), code: failure.kind.rawValue).utf8)
         await exchange.respond(status: status, contentType: "application/json", body: body) {
             $0.field("Meshnode-History", request.history.text)

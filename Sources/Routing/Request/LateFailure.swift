@@ -8,8 +8,8 @@ import Transport
 struct LateFailure: Equatable {
     /// What the status would have been.
     var status: Int
-    var code: String
-    var message: String
+    var code: ServerWords
+    var message: ServerWords
     /// The site that failed, or nil if none was found.
     var site: String?
     var retryAfterSeconds: Int?
@@ -18,8 +18,8 @@ struct LateFailure: Equatable {
 
     init(status: Int, code: String, message: String) {
         self.status = status
-        self.code = code
-        self.message = message
+        self.code = ServerWords(code)
+        self.message = ServerWords(message)
     }
 
     /// A backend's error response, which is final for the request.
@@ -30,18 +30,18 @@ struct LateFailure: Equatable {
         self.site = site
         code =
             ContextOverflow.isReported(status: status, body)
-            ? ContextOverflow.code : String((upstreamError.code ?? StreamErrorCode.refused).prefix(100))
+            ? ServerWords(ContextOverflow.code) : upstreamError.code?.prefix(100) ?? ServerWords(StreamErrorCode.refused)
         message = Self.message(upstreamError)
     }
 
-    private static func message(_ upstreamError: ErrorBody) -> String { String(upstreamError.message.prefix(2000)) }
+    private static func message(_ upstreamError: ErrorBody) -> ServerWords { upstreamError.message.prefix(2000) }
 
     /// - Parameter site: the site that was tried last, if any.
     init(_ failure: RoutingFailure, site: String?) {
         status = failure.status
-        code = failure.kind.rawValue
-        message = failure.message
-        if let response = failure.upstreamResponse {
+        code = ServerWords(failure.kind.rawValue)
+        message = ServerWords(failure.message)
+        if let response = failure.serverResponse {
             status = response.status
             message = Self.message(ErrorBody(status: status, body: response.body, otherwise: failure.message))
         }
@@ -51,14 +51,13 @@ struct LateFailure: Equatable {
     }
 
     /// The standard error event of a broken stream, extended with what the response head and body would have carried.
-    func event(_ dialect: Dialect, of stream: BrokenStream = BrokenStream()) -> String {
-        let message = dialect.worded(message, code: code)
+    func event(_ dialect: Dialect, of stream: BrokenStream = BrokenStream()) -> [UInt8] {
         func number(_ value: Double?) -> String { value.map { "\($0)" } ?? "null" }
-        return dialect.lastEvent(
-            #""message":"\#(jsonEscaped(message))","type":"mesh_stream_interrupted","param":null,"#
-                + #""code":"\#(jsonEscaped(code))","site":\#(jsonQuoted(site)),"tokensDelivered":0,"#
-                + #""status":\#(status),"retryAfterSeconds":\#(retryAfterSeconds.map { "\($0)" } ?? "null"),"#
-                + #""eta_seconds":\#(number(etaSeconds))"#, of: stream)
+        let members =
+            #","site":\#(jsonQuoted(site)),"tokensDelivered":0,"#
+            + #""status":\#(status),"retryAfterSeconds":\#(retryAfterSeconds.map { "\($0)" } ?? "null"),"#
+            + #""eta_seconds":\#(number(etaSeconds))"#
+        return dialect.lastEvent(message: dialect.worded(message, code: code), code: code, members: members, of: stream)
     }
 }
 
@@ -88,7 +87,7 @@ extension InferenceRequest {
     /// Ends a stream that has no data with an error event and no `[DONE]`.
     func sendError(_ failure: LateFailure) async throws(TransportError) {
         let event = failure.event(dialect, of: BrokenStream(requestID: requestID, model: needs.model))
-        try await finishStream(with: Array(event.utf8))
+        try await finishStream(with: event)
     }
 }
 

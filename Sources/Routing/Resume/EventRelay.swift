@@ -42,7 +42,7 @@ public final class EventRelay: StreamRelay {
         guard let partial else { return complete }
         let output = partial.output
         partial.sent()
-        return output + (fault.map { lastEvent(code: $0.code, $0.message) } ?? [])
+        return output + (fault.map { lastEvent(code: $0.code, saying: $0.words ?? ServerWords($0.message)) } ?? [])
     }
 
     public func continuation(of body: UnsafeRawBufferPointer, style: String, site: String) -> [UInt8]? {
@@ -51,11 +51,12 @@ public final class EventRelay: StreamRelay {
         return partial.splices(style).applied(in: body)
     }
 
-    public func lastEvent(code: String, _ message: String) -> [UInt8] {
+    public func lastEvent(code: String, _ message: String) -> [UInt8] { lastEvent(code: code, saying: ServerWords(message)) }
+
+    private func lastEvent(code: String, saying message: ServerWords) -> [UInt8] {
         hasFailed = true
-        let error =
-            #""message":"\#(jsonEscaped(dialect.worded(message, code: code)))","type":"mesh_stream_interrupted","param":null,"code":"\#(jsonEscaped(code))""#
-        return Array(dialect.lastEvent(error, of: BrokenStream(events: events)).utf8)
+        let code = ServerWords(code)
+        return dialect.lastEvent(message: dialect.worded(message, code: code), code: code, of: BrokenStream(events: events))
     }
 }
 

@@ -91,8 +91,10 @@ extension StartRefusal {
 
     /// Reads another node's refusal. No release sends a code for a spent budget, so this is the one place that recognizes its text.
     init(status: Int, body: [UInt8]) {
-        let error = ErrorBody(status: status, body: body, otherwise: "it answered \(status)")
-        let message = MeshWire.explanation(ofRefusal: error.code) ?? error.message
+        let code = (try? WireJSON.parse(body))?["error"]?["code"]?.text
+        let message =
+            MeshWire.explanation(ofRefusal: code)
+            ?? ErrorBody.messageForOwnRequest(status: status, body: body, otherwise: "it answered \(status)")
         reason = String(message.prefix(Self.maxReasonCharacters))
         isOverBudget = reason.hasSuffix(Planner.budgetRefusalEnding)
     }

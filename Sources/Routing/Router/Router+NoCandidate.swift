@@ -122,7 +122,7 @@ extension Router {
 
     private func lacks(_ routes: ModelRoutes, _ needs: RequestNeeds) -> String {
         routes.candidates.map {
-            "\($0.node.siteName): \(Exclusion.lacks(needs.capabilities.subtracting($0.usableCapabilities)))"
+            "\($0.node.siteName): \($0.lack(of: needs.capabilities))"
         }
         .joined(separator: "; ")
     }

@@ -101,7 +101,7 @@ extension Router {
 
     /// Records that the client got only part of its response.
     func recordInterruption(_ broken: StreamBreak, _ progress: inout RequestProgress) {
-        progress.receipt.outcome = .interrupted(broken.summary)
+        progress.receipt.outcome = .interrupted(broken.message)
         progress.isInterruptedByRequest = broken.isRefusal
         state.counters.interrupted.increment()
     }

@@ -28,8 +28,8 @@ public final class ModelRoutes: Sendable {
     let isScaled: Bool
     /// The narrowest of its variants.
     let promptCache: PromptCacheScope
-    /// What works badly at any site, by its probe.
-    package let unreliable: Capabilities
+    /// What a probe has withdrawn at any site.
+    package let withdrawn: Capabilities
     /// Whether every site limits who may use it.
     package let isRestricted: Bool
     private let local: LocalModel?
@@ -42,7 +42,7 @@ public final class ModelRoutes: Sendable {
         self.candidates = candidates
         self.targets = targets
         self.directs = directs
-        unreliable = Capabilities(candidates.map(\.variant.unreliableCapabilities))
+        withdrawn = Capabilities(candidates.map(\.variant.withdrawnCapabilities))
         isRestricted = candidates.allSatisfy(\.variant.isRestricted)
         longestContext = candidates.lazy.map(\.maxContextTokens).max() ?? 0
         let parent = candidates.first?.variant.parent

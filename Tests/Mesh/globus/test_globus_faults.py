@@ -30,7 +30,8 @@ STALLING = ("new", "lost", "unstarted")
 class Site:
     """One node whose models are behind the emulation."""
 
-    def __init__(self, api: str, globus: Emulation):
+    def __init__(self, api: str, globus: Emulation, log: pathlib.Path):
+        self.log = log
         self.api = api
         self.globus = globus
 
@@ -91,8 +92,8 @@ def site(tmp_path_factory: pytest.TempPathFactory, stub: Stub):
             globusCompute={"clientId": CLIENT, "secretFile": str(secret), "services": services,
                            "internalSecretFile": str(internal), "statusSeconds": 2})
         api = "http://" + json.loads(configuration.read_text())["listen"]["api"]
-        with serving(configuration):
-            running = Site(api, globus)
+        with serving(configuration) as (_, log):
+            running = Site(api, globus, log)
             wait_for("the function is registered", lambda: chat(running.api, TOKEN, "stubbed").status_code == 200, START_SECONDS)
             yield running
 
@@ -109,7 +110,8 @@ def test_an_outage_of_globus_is_one_finding_that_names_it(tmp_path: pathlib.Path
             health={"intervalSeconds": 0.5},
             globusCompute={"clientId": CLIENT, "secretFile": str(secret), "statusSeconds": 1,
                            "services": {"auth": globus.url, "groups": globus.url, "compute": globus.url}})
-        site = Site("http://" + json.loads(configuration.read_text())["listen"]["api"], globus)
+        site = Site("http://" + json.loads(configuration.read_text())["listen"]["api"], globus,
+                    configuration.with_suffix(".log"))
 
         def findings() -> list[dict]:
             return httpx.get(f"{site.api}/mesh/health", headers={"Authorization": f"Bearer {TOKEN}"}).json()["findings"]
@@ -247,6 +249,9 @@ def test_a_function_that_raises(site: Site):
     assert answer.status_code == 502
     assert "ValueError" in answer.json()["error"]["message"]
     assert "/etc/secret" not in answer.text and "Traceback" not in answer.text
+    # An exception may quote the request.
+    receipts = httpx.get(f"{site.api}/mesh/receipts", headers={"Authorization": f"Bearer {TOKEN}"}).text
+    assert "no model here" in answer.text and "no model here" not in receipts + site.log.read_text()
 
 
 def test_a_result_of_eleven_megabytes(site: Site):

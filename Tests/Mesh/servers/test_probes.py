@@ -58,6 +58,12 @@ def findings(node):
     return [finding for finding in node.read("/mesh/health")["findings"] if finding["name"] in ("probe", "name")]
 
 
+def assert_refused(answer):
+    error = answer.json()["error"]
+    assert (answer.status_code, error["code"]) == (400, "unsupported_by_model")
+    assert "a probe has found that" in error["message"] and "choose another model" in error["message"]
+
+
 def await_polls(server, count=15):
     """By default for longer than the delay of a first probe."""
     enough = server.polls + count
@@ -94,25 +100,42 @@ def test_a_failing_ability_is_withdrawn_until_it_passes(tmp_path, server, habit,
     faulty = server(**habit)
     sound = server()
     with probed(tmp_path, [entry(faulty)], [entry(sound)], []) as sites:
-        assert (site_for(), site_for(**need), site_for(name="m@a", **need)) == ("a", "b", "a")
+        assert (site_for(), site_for(**need)) == ("a", "b")
+        assert_refused(sites.a.ask(name="m@a", **need))
         [finding] = wait_for("the third site knows", lambda: findings(sites.c), SECONDS)
         assert finding["site"] == "a" and option in finding["advice"] and option in sites.c.command("status").stdout
         failed = sites.a.command("probe", "m")
         assert failed.returncode == 1 and "FAILED" in failed.stdout
         sound.is_ready = False
         wait_for("b is out", lambda: any(offer["state"] == "failed" for offer in offers(sites.a)), SECONDS)
-        assert site_for(**need) == "a"
+        assert sites.a.ask(**need).is_error and len(faulty.generated) == 1
         faulty.answer_probe = answering()
         assert sites.a.command("probe", "m").returncode == 0
         wait_for("it is offered again", lambda: not any(offer["withdrawn"] for offer in offers(sites.c)), SECONDS)
 
 
-def test_a_declared_ability_is_only_reported(tmp_path, server):
+def test_a_declared_ability_is_withdrawn_too(tmp_path, server):
     declared = entry(server(call=CALL_AS_TEXT), capabilities=["chat", "tools"])
     not_offered = entry(server(call=CALL_AS_TEXT), capabilities=["chat"])
     with probed(tmp_path, [declared], [entry(server())], [not_offered]) as sites:
-        assert sites.a.ask(**TOOLS).headers["x-mesh-site"] == "a"
-        assert [finding["what"] for finding in findings(sites.a)] == ["m at a/n1: tool calls arrive as text"]
+        assert sites.a.ask(**TOOLS).headers["x-mesh-site"] == "b"
+        [finding] = findings(sites.a)
+        assert finding["what"].startswith("m at a/n1: tool calls arrive as text")
+
+
+def test_the_only_servers_get_nothing_that_they_have_failed(tmp_path, server):
+    """Each server of the pool fails in its own way, so only the serving site knows that none can do both."""
+    without_tools, without_schemas = server(call=CALL_AS_TEXT), server(schema="Yes.")
+    urls = [without_tools.url, without_schemas.url]
+    pool = {"id": "m", "backend": {"kind": "openai", "urls": urls, "upstreamModel": NAME}}
+    garbled = server(plain="Paris<|im_end|>")
+    with probed(tmp_path, [pool, entry(garbled, "garbled")], [], []) as sites:
+        wait_for("all faults are found", lambda: len(findings(sites.a)) >= 3, SECONDS)
+        for node in (sites.a, sites.b):
+            assert_refused(node.ask(**TOOLS, **SCHEMA))
+            assert_refused(node.ask(name="garbled"))
+        assert not without_tools.generated + without_schemas.generated + garbled.generated
+        assert sites.b.ask(**TOOLS).is_success and sites.b.ask(**SCHEMA).is_success
 
 
 def test_the_site_with_another_template_is_named(tmp_path, server):
@@ -153,7 +176,7 @@ def test_a_pool_avoids_the_server_that_has_failed(tmp_path, server, habit, need)
         assert not faulty.generated
         sound.is_ready = False
         wait_for("the pool lacks it", lambda: sites.a.offer()["withdrawn"], SECONDS)
-        assert sites.a.ask(**need).status_code == 200
+        assert_refused(sites.a.ask(**need))
 
 
 def test_the_command_asks_a_server_that_had_no_parser_again(tmp_path, server):

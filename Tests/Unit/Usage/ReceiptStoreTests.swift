@@ -24,6 +24,24 @@ private func started() throws -> StorageThread {
 private func ids(_ texts: [String]) -> [String] { texts.map { String($0.dropFirst(6).prefix { $0 != "," }) } }
 
 @Suite struct ReceiptStoreTests {
+    @Test func reasonsThatAnEarlierVersionStoredAreRemovedIfAServerWasAsked() async throws {
+        let folder = try Folder()
+        let path = folder.path + "/receipts.db"
+        func receipt(tries: Int, reason: String) -> String {
+            #"{"tries":\#(tries),"outcome":"failed\#(reason)","decision":{"steps":[{"ended":"refused"},{"ended":"failed\#(reason)"}]}}"#
+        }
+        do {
+            let old = try DatabaseFile.open(path, migrations: [ReceiptStore.migrations[0]], nowSeconds: 1000)
+            for tries in 0...1 {
+                let json = receipt(tries: tries, reason: ": a secret")
+                try old.execute("INSERT INTO receipts VALUES(\(tries), 'r', 1000000, 'm', '', NULL, 'failed', 0, '\(json)')")
+            }
+        }
+        let store = try ReceiptStore.open(path, thread: try started(), now: 1_000_000).store
+        #expect(try await store.find(id: 0) == receipt(tries: 0, reason: ": a secret"))
+        #expect(try await store.find(id: 1) == receipt(tries: 1, reason: ""))
+    }
+
     @Test func rowsSurviveARestart() async throws {
         let folder = try Folder()
         let path = folder.path + "/receipts.db"

@@ -1,5 +1,7 @@
 import Base
 import CLinux
+import Dialects
+import Globus
 import Transport
 import Trust
 
@@ -21,6 +23,7 @@ final class Callback: Sendable {
         var hasStarted = false
         var isStalled = false
         var failure: TaskFailure?
+        var wordsOfBreak: ServerWords?
         /// The last events of FIRST's function, held back: `[DONE]` must not be sent until the task's result confirms that nothing was lost.
         var heldEnd: [UInt8] = []
         var isDone = false
@@ -59,13 +62,36 @@ final class Callback: Sendable {
         }
         guard isFirst else { return }
         report(.failed(failure))
-        let message = "\(failure.message) (\(fields))"
-        response.fail(
-            ResponseChannel.Head(
-                status: failure.status, contentType: "application/json", retryAfterSeconds: failure.retryAfterSeconds,
-                isEndpointFault: failure.fault != .request),
-            body: OpenAIError.body(message, code: failure.code, status: failure.status), else: message)
+        let head = ResponseChannel.Head(
+            status: failure.status, contentType: "application/json", retryAfterSeconds: failure.retryAfterSeconds,
+            isEndpointFault: failure.fault != .request)
+        let words: ServerWords = "\(ServerWords(failure.message, quoting: failure.words)) (\(fields))"
+        let body = ErrorBody(status: failure.status, code: ServerWords(failure.code), message: words).json
+        end(with: head, body, orBreak: "\(failure.message) (\(fields))", saying: words)
     }
+
+    /// Fails the response with the exception of FIRST's function, and with the server's own body if that has one.
+    func fail(with exception: RemoteFailure, status: Int) {
+        let words = ServerWords(exception.summary)
+        let body =
+            exception.upstreamBody.map { Array($0.utf8) }
+            ?? ErrorBody(status: status, code: "upstream_error", message: words).json
+        let head = ResponseChannel.Head(status: status, contentType: "application/json")
+        end(with: head, body, orBreak: "the function has failed with the status \(status)", saying: words)
+    }
+
+    /// Sends an error response, or breaks the one that has begun.
+    private func end(with head: ResponseChannel.Head, _ body: [UInt8], orBreak reason: String, saying words: ServerWords) {
+        guard response.begin(head) else {
+            state.withLock { $0.wordsOfBreak = $0.wordsOfBreak ?? words }
+            response.end(TransportError(.connectionLost, reason))
+            return
+        }
+        _ = response.offer(body)
+        response.end()
+    }
+
+    var wordsOfBreak: ServerWords? { state.withLock { $0.wordsOfBreak } }
 
     /// - Parameter value: the function's first frame, or its result.
     func reportJob(in value: WireValue) {
@@ -141,6 +167,13 @@ final class Callback: Sendable {
             defer { state.heldEnd = [] }
             return state.heldEnd
         }
+    }
+}
+
+extension ErrorBody {
+    /// The body of a response that is made here, but handled like a server's.
+    fileprivate var json: [UInt8] {
+        openAI(type: status == 429 ? "rate_limit_error" : status < 500 ? "invalid_request_error" : "server_error")
     }
 }
 

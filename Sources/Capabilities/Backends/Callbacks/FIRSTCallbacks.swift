@@ -132,9 +132,6 @@ extension CallbackRoutes {
     private func fail(_ callback: Callback, _ text: String) {
         let failure = RemoteFailure(exceptionText: text)
         let status = failure.upstreamStatus.flatMap { (400...599).contains($0) ? $0 : nil } ?? 502
-        let body =
-            failure.upstreamBody ?? APIError(status, type: "server_error", code: "upstream_error", failure.summary).body
-        callback.response.fail(
-            ResponseChannel.Head(status: status, contentType: "application/json"), body: body, else: failure.summary)
+        callback.fail(with: failure, status: status)
     }
 }

@@ -69,7 +69,7 @@ package struct CallbackCheck: Sendable {
             guard let (name, secret) = request else { return }
             let callback = callbacks.expect(name: name, secret: secret) { [path = directory + arrivalFile] event in
                 guard event != .started else { return }
-                let refusal = if case .failed(let failure) = event { failure.message } else { "" }
+                let refusal = if case .failed(let failure) = event { failure.messageForOwnRequest } else { "" }
                 Task.detached { try? SecretFile.write(path, Array("\(name) \(refusal)".utf8)) }
             }
             awaited = (callback, .now + .seconds(86_400))

@@ -1,6 +1,7 @@
 import Base
 import CLinux
 import Configuration
+import Dialects
 import Globus
 import LocalModels
 import Transport
@@ -277,7 +278,7 @@ extension GlobusBackend: TaskBackend {
             Task.detached {
                 _ = await self.watchStart(of: run)
                 await run.settled.value
-                if let failure = run.callback.failure { onFailure(failure.message) }
+                if let failure = run.callback.failure { onFailure(failure.messageForOwnRequest) }
             }
         } catch { onFailure(error.message) }
     }
@@ -285,6 +286,7 @@ extension GlobusBackend: TaskBackend {
 
 extension GlobusBackend.Run: SubmittedTask {
     var response: ResponseChannel { callback.response }
+    var wordsOfBreak: ServerWords? { callback.wordsOfBreak }
     var isAccepted: Bool { task.taskID != nil }
     var acceptTimeout: UInt64 { UInt64(backend.settings.startSeconds * 1e9) }
     var reportsStart: Bool { backend.expectsCallback }

@@ -1,4 +1,5 @@
 import Base
+import Dialects
 import Globus
 import Routing
 import Transport
@@ -120,9 +121,7 @@ struct TaskOutcomeHandler {
         if let status = failure.upstreamStatus, (400...599).contains(status) {
             if status == 401 { return callback.fail(.refusedKey) }
             callback.report(.answered(byCallback: false))
-            let body = failure.upstreamBody ?? OpenAIError.body(failure.summary, code: "upstream_error", status: status)
-            return callback.response.fail(
-                ResponseChannel.Head(status: status, contentType: "application/json"), body: body, else: failure.summary)
+            return callback.fail(with: failure, status: status)
         }
         switch failure.kind {
         case .jobFailed:
@@ -132,8 +131,12 @@ struct TaskOutcomeHandler {
                     retryAfterSeconds: Int(TaskHistory.setupRetrySeconds)))
         case .workerLost, .managerLost, .notPermitted, .startFailed, .serializerRefused:
             fail(callback, 502, "globus_task_failed", "the Globus task failed: \(failure.summary)", isEndpointFault: true)
-        case .raised, .resultTooLarge, .other:
-            fail(callback, 502, "globus_task_failed", "the Globus task failed: \(failure.summary)")
+        case .resultTooLarge: fail(callback, 502, "globus_task_failed", "the Globus task failed: \(failure.summary)")
+        case .raised, .other:
+            callback.fail(
+                TaskFailure(
+                    status: 502, code: "globus_task_failed", message: "the Globus task failed",
+                    words: ServerWords(failure.summary)))
         }
     }
 
@@ -160,14 +163,6 @@ struct TaskOutcomeHandler {
     }
 }
 
-/// Builds error bodies in OpenAI's format, for responses that are generated here but handled like a server's.
-enum OpenAIError {
-    static func body(_ message: String, code: String, status: Int) -> String {
-        let type = status == 429 ? "rate_limit_error" : status < 500 ? "invalid_request_error" : "server_error"
-        return errorBody(message, type: type, code: code)
-    }
-}
-
 /// Why a task produced no response.
 struct TaskFailure: Sendable, Equatable {
     /// Who is at fault. Only failures that no user can cause count against a site, so that one user cannot make a model unavailable to others.
@@ -181,9 +176,18 @@ struct TaskFailure: Sendable, Equatable {
 
     var status: Int
     var code: String
+    /// The log, the model's state and other users may show it.
     var message: String
+    /// What the function or its server has said about this request.
+    var words: ServerWords?
     var fault = Fault.request
     var retryAfterSeconds: Int?
+
+    /// The whole reason, for the task of a start or of a check. Those carry no user's text.
+    var messageForOwnRequest: String {
+        let error = ErrorBody(status: status, message: ServerWords(message, quoting: words))
+        return ErrorBody.messageForOwnRequest(status: status, body: error.openAI(type: code))
+    }
 
     static let refusedKey = TaskFailure(
         status: 502, code: "upstream_unauthorized", message: "the server refuses the site's own key", fault: .setup)
@@ -202,5 +206,9 @@ extension TaskFailure {
             status: code == "upstream_timeout" ? 504 : code == "server_failed" ? 503 : 502, code: String(code.prefix(64)),
             message: String(message.prefix(1024)), fault: fault,
             retryAfterSeconds: code == "server_failed" ? Int(TaskHistory.setupRetrySeconds) : nil)
+        // The other faults are found before the server has the request.
+        guard fault == .request else { return }
+        words = ServerWords(self.message)
+        self.message = code == "upstream_timeout" ? "the inference server is too slow" : "the function has no whole answer"
     }
 }

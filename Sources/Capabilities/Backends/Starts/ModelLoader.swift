@@ -45,7 +45,8 @@ struct ModelLoader {
             return loaded
         case .refused(let response):
             let fallback = "its server answered \(response.status)"
-            throw LaunchError(ErrorBody(status: response.status, body: response.body, otherwise: fallback).message)
+            throw LaunchError(
+                ErrorBody.messageForOwnRequest(status: response.status, body: response.body, otherwise: fallback))
         }
     }
 

@@ -92,13 +92,16 @@ struct BatchLane: Sendable {
             var outcome = attempt.outcome ?? response.verdict
             if outcome == .broken, attempt.isExhausted { outcome = .failed }
             let error = response.error
-            let reason = attempt.reason ?? error.message ?? "the response has the status \(response.status)"
+            // Viewers see why a batch waits. Only its owner sees why a line has failed.
+            let ownMessage = attempt.reason ?? (response.site.isEmpty ? error.message : nil)
+            let reason = ownMessage ?? "the response has the status \(response.status)"
             guard let wait = BatchWait(after: outcome, code: error.code, message: reason) else {
                 let answeredAt = job.manifest.table == nil ? nil : wallSeconds()
                 let result = await offLoop(.parsing(response.body.count)) {
                     response.result(line: work.position.line, customID: customID, tag: job.tag, answeredAt: answeredAt)
                 }
-                let failure = outcome == .answered ? await tableError(in: result.1) : reason
+                let failure =
+                    outcome == .answered ? await tableError(in: result.1) : attempt.reason ?? error.message ?? reason
                 if let failure { job.recordFailure(failure) }
                 return BatchRun.Ending(outcome: failure == nil ? .answered : .failed, result: result)
             }

@@ -291,7 +291,8 @@ extension SiteBatches {
             try await self.store.ended(id, state, result: result, failure: failure, at: wallSeconds())
         }
         guard isNew else { return }
-        log(.info, "\(id): \(state.rawValue)\(failure.map { ": \($0)" } ?? "")")
+        // The reason of a failure may quote the batch's lines. Its owner gets it with the batch.
+        log(.info, "\(id): \(state.rawValue)")
         await account(for: id)
     }
 

@@ -106,6 +106,7 @@ struct HealthExchange {
             return HealthResult(node: node.id, problem: "it answered \(response.status)")
         }
         health.revocation = nil
+        health.removeServerWords()
         // Assume that it read its clock halfway through the exchange.
         let midpoint = Double(startedAt) / 2 + Double(endedAt) / 2
         return HealthResult(node: node.id, health: health, clockAheadSeconds: Double(health.at) / 1e3 - midpoint / 1e9)

@@ -93,8 +93,9 @@ extension JobModel {
         defer { if report.state == .ending || report.state == .exited { wake() } }
         return state.withLock { state in
             if let text = report.log {
-                state.logs[name] = text
-                if state.job(name)?.hasAttached == false { state.startLogs[name] = text }
+                // Of a server that was attached by hand, a restarted node does not know the past.
+                let mayHaveServed = state.job(name)?.hasAttached ?? (report.state != .loading)
+                state.logs[name, default: JobLog()].update(tail: text, mayHaveServed: mayHaveServed)
             }
             if let warning = report.warning {
                 log.warnThrottled("job \(name)", "job goes on: \(printable(warning.utf8)); model=\(id) job=\(name)")

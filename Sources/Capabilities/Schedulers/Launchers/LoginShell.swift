@@ -49,6 +49,8 @@ protocol ShellLauncher: Launcher {
 
 extension ShellLauncher {
     func log(ofJobNamed name: String) throws(LaunchError) -> String {
-        try shell.run("tail -c 65536 \(JobScript.logFolder)/\(shellQuoted(name)).log")
+        // What follows that line may quote requests.
+        let file = "\(JobScript.logFolder)/\(shellQuoted(name)).log"
+        return try shell.run("ls \(file) >/dev/null && sed '/\(JobLog.attachedLine)/q' \(file) | tail -c 65536")
     }
 }

@@ -61,7 +61,17 @@ package actor ReceiptStore {
             reason TEXT, outcome TEXT NOT NULL, bytes INTEGER NOT NULL, receipt TEXT NOT NULL) STRICT;
         CREATE INDEX receiptsByRequest ON receipts(requestId);
         CREATE INDEX receiptsByTime ON receipts(at, bytes);
+        """,
+        // Up to 0.5, the reason of an attempt could be a server's words. Only the word before the colon stays.
         """
+        UPDATE receipts SET receipt = json_replace(receipt, '$.outcome', outcome, '$.decision.steps', json((
+            SELECT json_group_array(json_replace(value, '$.ended',
+                substr(json_extract(value, '$.ended'), 1, instr(json_extract(value, '$.ended') || ':', ':') - 1)))
+            FROM json_each(receipt, '$.decision.steps'))))
+        WHERE json_valid(receipt) AND json_extract(receipt, '$.tries') > 0
+            AND (instr(receipt, '"failed: ') OR instr(receipt, '"interrupted: ') OR instr(receipt, '"retried: '));
+        UPDATE receipts SET bytes = length(CAST(receipt AS BLOB)) WHERE bytes != length(CAST(receipt AS BLOB));
+        """,
     ]
 
     /// - Parameter now: milliseconds since 1970.

@@ -29,6 +29,8 @@ package struct RequestLookup {
         var accounts: [AccountRow]
         /// The receipt, as JSON text.
         var receipt: String?
+        /// Absent from 0.5, whose reasons may be a server's words.
+        var hasOwnReasons: Bool? = true
     }
 
     private var me: String { "\(meshState.me)" }
@@ -85,9 +87,9 @@ package struct RequestLookup {
         }
         let rows = lookupResponse.accounts.filter { $0.requestID == requestID && $0.isValid(between: name, and: me) }
         // Parse and re-encode the receipt, so that another node's text cannot alter the structure of our response.
-        let receipt = lookupResponse.receipt.flatMap { try? Receipt(json: $0.utf8) }.flatMap {
-            $0.requestID == requestID ? $0.json : nil
-        }
+        var parsed = lookupResponse.receipt.flatMap { try? Receipt(json: $0.utf8) }
+        if lookupResponse.hasOwnReasons != true { parsed?.removeReasons() }
+        let receipt = parsed?.requestID == requestID ? parsed?.json : nil
         guard !rows.isEmpty || receipt != nil else {
             return missing("it has no record of it: it refused the request before it ran, or the record has expired")
         }

@@ -82,7 +82,7 @@ struct ServiceClient: Sendable {
         case 429, 502...504: advice = "try again later"
         default: advice = otherwise
         }
-        let words = ErrorBody(status: reply.status, body: reply.response.body, otherwise: "").message
+        let words = ErrorBody.messageForOwnRequest(status: reply.status, body: reply.response.body, otherwise: "")
         return CommandFailure(
             exitCode: 1,
             message: "\(reply.url) answered \(reply.status)\(words.isEmpty ? "" : " (\(quote(words)))"); \(advice)")

@@ -43,7 +43,10 @@ package enum CacheProtection: Sendable {
 }
 
 extension LocalModel {
-    package var cacheProtection: CacheProtection { unlessRefused(served.cacheProtection) }
+    package var cacheProtection: CacheProtection { cacheProtection(of: served) }
+
+    /// For a caller that has read `served` already, which takes a lock.
+    package func cacheProtection(of served: ServedVariant) -> CacheProtection { unlessRefused(served.cacheProtection) }
 
     /// The servers of a pool may be of several kinds.
     package func cacheProtection(at server: InferenceServer) -> CacheProtection {

@@ -360,7 +360,7 @@ extension Variant {
     fileprivate mutating func removeWithdrawn() {
         let withdrawn = withdrawnCapabilities.names
         guard !withdrawn.isEmpty else { return }
-        capabilities = Fact(capabilities.value?.filter { !withdrawn.contains($0) }, .observed)
+        capabilities = Fact(capabilities.value?.filter { !withdrawn.contains($0) }, capabilities.provenance)
         // Only tools: nodes refuse requests for a capability that every site lacks.
         if withdrawn.contains("tools"), !lacks.contains("tools") { lacks.append("tools") }
     }

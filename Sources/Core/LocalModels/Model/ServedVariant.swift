@@ -10,10 +10,13 @@ public final class ServedVariant: Sendable {
     /// The variant's part of a signed record, as JSON members.
     public let recordText: String
     let cacheProtection: CacheProtection
+    /// Whether a probe has withdrawn any capability.
+    package let hasFailedProbe: Bool
 
     public init(_ variant: Variant) {
         self.variant = variant
         cacheProtection = CacheProtection(variant)
+        hasFailedProbe = !variant.withdrawnCapabilities.isEmpty
         text = variant.text
         var text = TextBuffer()
         text.append(#""model":"#)

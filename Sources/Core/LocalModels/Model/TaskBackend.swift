@@ -1,3 +1,4 @@
+import Dialects
 import Transport
 
 /// Runs each request as a task at a remote endpoint. The module `Backends` implements it for Globus Compute.
@@ -70,6 +71,8 @@ package struct TaskRefusal: Error {
 package protocol SubmittedTask: Sendable {
     /// Delivers the response, whether it comes by callback or in the task's result.
     var response: ResponseChannel { get }
+    /// What the caller is told if the task has failed after its response began.
+    var wordsOfBreak: ServerWords? { get }
     /// Whether the service has accepted the task.
     var isAccepted: Bool { get }
     /// How long the service may take to accept the task when another site could run it, in nanoseconds.

@@ -15,7 +15,7 @@ extension ServerPool {
         let answerTokens: Int
         /// The name of the LoRA adapter that it is for.
         let adapter: String?
-        /// What it needs that some servers may do badly.
+        /// What it needs that some servers may have failed the probe of.
         let capabilities: Capabilities
         /// How long the request may take.
         var seconds: Double
@@ -50,6 +50,8 @@ extension ServerPool {
         case server(Assignment)
         /// Every server would end before the request.
         case endsTooSoon
+        /// Every server has failed the probe of something that the request needs.
+        case failedProbe(ProbeFault)
         case none
     }
 
@@ -59,6 +61,7 @@ extension ServerPool {
             var options = options(among: state.members, for: request, excluding: tried, now: now)
             if settings.paces { ServerChoice.applyPaces(to: &options, forRow: request.priority == .batch, now: now) }
             guard let choice = request.choose(among: options, now: now) else {
+                if let fault = Self.commonFault(of: state.members, for: request) { return .failedProbe(fault) }
                 var brief = request
                 brief.seconds = 0
                 return self.options(among: state.members, for: brief, excluding: tried, now: now).isEmpty
@@ -86,6 +89,13 @@ extension ServerPool {
         }
     }
 
+    /// Nil if any usable server has passed what the request needs, or none is usable.
+    private static func commonFault(of members: [Member], for request: Request) -> ProbeFault? {
+        let usable = members.filter { $0.isUsable && $0.has(adapter: request.adapter) }
+        guard usable.allSatisfy({ $0.hasFailedProbe(of: request.capabilities) }) else { return nil }
+        return usable.first?.probeFaults.first(breaking: request.capabilities)
+    }
+
     /// What a request would meet at the server that it would get now.
     package func outlook(for request: Request, now: UInt64) -> Outlook? {
         let options = state.withLock { self.options(among: $0.members, for: request, excluding: [], now: now) }
@@ -95,12 +105,8 @@ extension ServerPool {
     private func options(among members: [Member], for request: Request, excluding tried: [InferenceServer], now: UInt64)
         -> [ServerChoice.Option]
     {
-        let needed = request.capabilities
-        let hasSoundServer =
-            !needed.isEmpty
-            && members.contains { $0.isUsable && $0.has(adapter: request.adapter) && !$0.hasFailedProbe(of: needed) }
         func suits(_ member: Member) -> Bool {
-            member.has(adapter: request.adapter) && !(hasSoundServer && member.hasFailedProbe(of: needed))
+            member.has(adapter: request.adapter) && !member.hasFailedProbe(of: request.capabilities)
         }
         let ignoresEjections = !members.contains { $0.isTrusted && suits($0) }
         // A server whose limit was not measured yet is presumably like the others.

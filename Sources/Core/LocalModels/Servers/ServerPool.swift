@@ -52,7 +52,7 @@ package final class ServerPool: Sendable {
         func has(adapter: String?) -> Bool { adapter.map(observation.adapters.contains) ?? true }
 
         func hasFailedProbe(of capabilities: Capabilities) -> Bool {
-            !capabilities.isEmpty && probeFaults.contains { !$0.capability.isDisjoint(with: capabilities) }
+            !probeFaults.isEmpty && probeFaults.first(breaking: capabilities) != nil
         }
     }
 

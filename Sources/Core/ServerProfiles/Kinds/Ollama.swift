@@ -204,9 +204,9 @@ extension Ollama: RequestGuard {
     func promptLength(by response: BufferedHTTPResponse) -> PromptLength {
         let message = ErrorBody(status: response.status, body: response.body).message
         let isOverflow = ContextOverflow.isReported(status: response.status, response.body)
-        if isOverflow || response.status == 400 && message.contains("context length") { return .tooLong }
+        if isOverflow || response.status == 400 && message.satisfies({ $0.contains("context length") }) { return .tooLong }
         // The request itself will be refused in the same words.
-        let lacksCapability = message.contains("does not support")
+        let lacksCapability = message.satisfies({ $0.contains("does not support") })
         return response.status == 400 && !lacksCapability ? .unknown : .fits
     }
 

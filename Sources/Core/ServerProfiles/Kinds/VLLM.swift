@@ -88,7 +88,9 @@ struct VLLM: ServerProfile {
         let request = ServerRequest(TranslatableRequest.tokenCount.path, body: Array(body.utf8))
         guard poll.knowledge.hasRoute(for: .tokenCount), let response = try await poll.server.sendUnlessClosed(request)
         else { return nil }
-        if errors.lacksToolParser(ErrorBody(status: response.status, body: response.body).message) { return false }
+        if errors.lacksToolParser(ErrorBody.messageForOwnRequest(status: response.status, body: response.body)) {
+            return false
+        }
         return response.json?["input_tokens"] != nil ? true : nil
     }
 

@@ -39,7 +39,7 @@ struct ProbeAnswer {
 
     var isCompletion: Bool { choice != nil }
     private var hasStopped: Bool { choice?["finish_reason"]?.text == "stop" }
-    private var errorMessage: String { ErrorBody(status: response.status, body: response.body).message }
+    private var errorMessage: String { ErrorBody.messageForOwnRequest(status: response.status, body: response.body) }
 
     func mentions(_ words: String) -> Bool { text.contains(words) }
 

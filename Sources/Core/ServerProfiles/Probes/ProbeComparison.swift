@@ -8,7 +8,7 @@ extension ProbeConversation {
 
 extension ProbeResults {
     /// A pool keeps requests for these from its servers that have failed a probe of them.
-    package static let avoidedInPools: Capabilities = [.tools, .structuredOutput]
+    package static let avoidedInPools: Capabilities = [.chat, .tools, .structuredOutput]
 
     /// What holds for a pool. Nil if none of its servers has answered a probe.
     package init?(ofPool servers: [Observation]) {

@@ -35,20 +35,6 @@ package struct ProbeRules: Sendable {
 }
 
 extension ProbeFault {
-    /// What users meet.
-    package var symptom: String {
-        switch self {
-        case .markersInText: "answers contain the markers of a chat template"
-        case .reasoningInText: "reasoning arrives as part of the answer"
-        case .noToolParser: "its server has no parser for tool calls"
-        case .callAsText: "tool calls arrive as text"
-        case .callLost: "tool calls get lost: the answer has neither a call nor text"
-        case .toolResultRejected: "its server rejects the result of a tool call"
-        case .schemaIgnored: "answers do not follow their JSON schema"
-        case .serversDiffer: "its servers seem to have different chat templates"
-        }
-    }
-
     /// The check that finds it.
     package var check: ProbeCheck? {
         switch self {

@@ -7,7 +7,7 @@ package enum AccountRefusal: UInt8, Sendable {
     case credit
 
     /// OpenAI's and LiteLLM's codes or types.
-    private static let creditCodes: Set<String> = [
+    private static let creditCodes: Set<ServerWords> = [
         "insufficient_quota", "billing_hard_limit_reached", "billing_not_active", "budget_exceeded",
     ]
     // Errors may quote the request, so these match a message from its start. They are Anthropic's, LiteLLM's and Gemini's.
@@ -20,12 +20,13 @@ package enum AccountRefusal: UInt8, Sendable {
     package init?(status: Int, body: [UInt8]) {
         guard (400..<500).contains(status) else { return nil }
         let error = ErrorBody(status: status, body: body, otherwise: "")
-        let type = (try? WireJSON.parse(body))?["error"]?["type"]?.text
+        let type = (try? WireJSON.parse(body))?["error"]?["type"]?.words
         let hasCreditCode = [error.code, type].compactMap(\.self).contains(where: Self.creditCodes.contains)
-        let isForbidden = status == 403 && !Self.moderationWords.contains(where: error.message.lowercased().contains)
-        if status == 402 || hasCreditCode || Self.creditMessages.contains(where: error.message.hasPrefix) {
+        func begins(with openings: [String]) -> Bool { error.message.satisfies { openings.contains(where: $0.hasPrefix) } }
+        let isModerated = error.message.satisfies { Self.moderationWords.contains(where: $0.lowercased().contains) }
+        if status == 402 || hasCreditCode || begins(with: Self.creditMessages) {
             self = .credit
-        } else if status == 401 || isForbidden || Self.keyMessages.contains(where: error.message.hasPrefix) {
+        } else if status == 401 || status == 403 && !isModerated || begins(with: Self.keyMessages) {
             self = .key
         } else {
             return nil
@@ -42,7 +43,7 @@ package enum AccountRefusal: UInt8, Sendable {
 
     package var advice: String {
         switch self {
-        case .key: "replace the key, or ask the service why; the node's log has its answer"
+        case .key: "replace the key, or ask the service why"
         case .credit: "add credit at the service, or raise the budget"
         }
     }

@@ -5,15 +5,15 @@ import Base
 package struct ErrorBody: Equatable {
     package var status: Int
     /// Its own error code, such as `cluster_not_found`.
-    package var code: String?
-    package var message: String
+    package var code: ServerWords?
+    package var message: ServerWords
     /// The invalid field of the request.
-    package var parameter: String?
+    package var parameter: ServerWords?
     package var retryAfterSeconds: Int?
     /// A gateway's details.
     package var info: WireValue?
 
-    package init(status: Int, code: String? = nil, message: String) {
+    package init(status: Int, code: ServerWords? = nil, message: ServerWords) {
         self.status = status
         self.code = code
         self.message = message
@@ -21,25 +21,25 @@ package struct ErrorBody: Equatable {
 
     /// - Parameter otherwise: The message to use if the body has none.
     package init(status: Int, body: [UInt8], otherwise: String? = nil) {
-        self.init(status: status, message: otherwise ?? "the server answered \(status)")
+        self.init(status: status, message: ServerWords(otherwise ?? "the server answered \(status)"))
         guard let parsed = try? WireJSON.parse(body) else { return }
         // Gemini wraps its error in a list.
         let root = parsed.items?.first ?? parsed
         switch root["error"] {
         case .some(let error) where error.pairs != nil:
-            code = error["code"]?.scalarText
-            message = error["message"]?.scalarText ?? message
+            code = error["code"]?.words
+            message = error["message"]?.words ?? message
             info = error["info"]?.detached
             addFields(error["info"]?["errors"], pathKey: "field", messageKey: "message")
         case .string(let text):
-            message = root["message"]?.scalarText ?? text
+            message = root["message"]?.words ?? ServerWords(text)
             retryAfterSeconds = root["retry_after"]?.scalarText?.split(separator: " ").first.flatMap { Int($0) }
         default:
             // SGLang, and vLLM before 0.10, have the message at the top.
-            if let detail = root["detail"]?.scalarText ?? root["message"]?.scalarText {
+            if let detail = root["detail"]?.words ?? root["message"]?.words {
                 message = detail
-                code = root["code"]?.scalarText
-                parameter = root["param"]?.scalarText
+                code = root["code"]?.words
+                parameter = root["param"]?.words
             } else if let detail = root["detail"] ?? root["message"]?["detail"] {
                 message = "the server rejected the request as invalid"
                 addFields(detail, pathKey: "loc", messageKey: "msg")
@@ -58,11 +58,16 @@ package struct ErrorBody: Equatable {
         } else {
             return nil
         }
-        let code = error["code"]?.scalarText
+        let code = error["code"]?.words
         let status = error["code"]?.integer ?? error["status"]?.integer ?? 500
         self.init(
-            status: (400..<600).contains(status) ? status : 500, code: Int(code ?? "") == nil ? code : nil,
-            message: error["message"]?.scalarText ?? "the server reported an error")
+            status: (400..<600).contains(status) ? status : 500, code: Int(code?.text ?? "") == nil ? code : nil,
+            message: error["message"]?.words ?? "the server reported an error")
+    }
+
+    /// The message of an error in response to a request of the node itself, such as a poll, a probe or a start. It holds no user's text.
+    package static func messageForOwnRequest(status: Int, body: [UInt8], otherwise: String? = nil) -> String {
+        ErrorBody(status: status, body: body, otherwise: otherwise).message.text
     }
 
     /// Appends the first few field errors to the message.
@@ -77,14 +82,18 @@ package struct ErrorBody: Equatable {
             return (path, problem)
         }
         guard !found.isEmpty else { return }
-        parameter = found.first?.0
-        message += ": " + found.map { $0.isEmpty ? $1 : "\($0): \($1)" }.joined(separator: "; ")
+        parameter = found.first.map { ServerWords($0.0) }
+        let problems: String = found.map { $0.isEmpty ? $1 : "\($0): \($1)" }.joined(separator: "; ")
+        message = "\(message): \(problems)"
     }
 }
 
 extension WireValue {
     /// A string, or a number formatted as text. Codes, times and locations may come as either.
     package var scalarText: String? { text ?? integer.map { "\($0)" } ?? number.map { "\($0)" } }
+
+    /// The same, for a member of a server's error.
+    package var words: ServerWords? { scalarText.map { ServerWords($0) } }
 }
 
 /// An `{"error":{…}}` body in OpenAI's format.

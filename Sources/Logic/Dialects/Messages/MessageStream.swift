@@ -96,7 +96,7 @@ struct MessageStream {
         }
         if let error = ErrorBody(event: received) { return fail(error) }
         guard let chunk = ContentParts.joined(in: received) else {
-            return fail(ErrorBody(status: 502, message: ContentParts.unknownPartMessage))
+            return fail(ErrorBody(status: 502, message: ServerWords(ContentParts.unknownPartMessage)))
         }
         if let reported = MessageUsage(chunk["usage"]) { usage = reported }
         begin(of: chunk)
@@ -185,7 +185,7 @@ struct MessageStream {
     private mutating func buffer(bytes: Int) {
         bufferedBytes += bytes
         guard bufferedBytes > maxBufferedBytes, !hasEnded else { return }
-        fail(ErrorBody(status: 502, message: "tool calls are larger than \(maxBufferedBytes) bytes"))
+        fail(ErrorBody(status: 502, message: "tool calls are larger than \(String(maxBufferedBytes)) bytes"))
     }
 
     private func isHidden(_ kind: Kind) -> Bool { kind == .thinking && head.hidesThinking }
@@ -269,7 +269,7 @@ struct MessageStream {
         defer { (hasEnded, hasFailed) = (true, true) }
         let body = Dialect.anthropic.error(
             status: error.status, type: "", code: error.clientCode(overflowPhrases: head.turn.overflowPhrases),
-            parameter: nil, message: error.message)
+            parameter: nil, message: error.message.text)
         output += Array("event: error\ndata: \(body)\n\n".utf8)
     }
 

@@ -68,7 +68,7 @@ final class ResponsesRewriter: ResponseRewriter {
         hasEnded = true
         let code = error.clientCode(overflowPhrases: frame.turn.overflowPhrases)
         _ = streamAssembler.fail(
-            Dialect.responses.worded(error.message, code: code), code: BrokenStream.code(code),
+            Dialect.responses.worded(error.message.text, code: code), code: BrokenStream.code(code),
             reason: StreamErrorCode.of(status: error.status))
     }
 

@@ -8,7 +8,7 @@ public final class Candidate: Sendable {
     public let isDraining: Bool
     public let variant: Variant
     public let capabilities: Capabilities?
-    /// The capabilities that requests may ask for. `RequestNeeds.reliable` keeps them from those that work badly.
+    /// The capabilities that requests may ask for.
     public let usableCapabilities: Capabilities
     public let load: LiveLoad
     /// A 24-bit hash of the node name, for affinity.
@@ -51,11 +51,10 @@ public final class Candidate: Sendable {
         capabilities = variant.capabilities.value.map { Capabilities(names: $0) }
         // A declared list is complete. A probed list only adds the rare capabilities.
         let isDeclared = variant.capabilities.provenance == .declared
-        usableCapabilities =
+        let offered =
             isDeclared
-            ? capabilities ?? []
-            : (capabilities ?? []).union(.common.subtracting(Capabilities(names: variant.lacks))).union(
-                variant.unreliableCapabilities)
+            ? capabilities ?? [] : (capabilities ?? []).union(.common.subtracting(Capabilities(names: variant.lacks)))
+        usableCapabilities = offered.subtracting(variant.withdrawnCapabilities)
         self.load = load
         tag = AffinityKey.tag("\(node)")
         isOwn = node.federation == nil
@@ -72,6 +71,13 @@ public final class Candidate: Sendable {
 
     /// Whether the variant has these capabilities, or is not known to lack them.
     public func mayHave(_ needed: Capabilities) -> Bool { usableCapabilities.isSuperset(of: needed) }
+
+    /// Why it cannot serve a request that needs more than its usable capabilities.
+    @inline(never)
+    public func lack(of needed: Capabilities) -> Exclusion {
+        if let fault = variant.probe?.faults.first(breaking: needed) { return .failedProbe(fault) }
+        return .lacks(needed.subtracting(usableCapabilities))
+    }
 
     /// The state shown to users. An unreachable node serves nothing, whatever its last catalog said.
     public var state: ModelState {
@@ -101,6 +107,8 @@ public enum Exclusion: Hashable, Sendable, CustomStringConvertible {
     case data(DataRefusal)
     case localOnly
     case lacks(Capabilities)
+    /// Its probe has shown that it would answer the request wrongly.
+    case failedProbe(ProbeFault)
     case lacksEndpoint
     case contextTooShort(has: Int, needs: Int)
     case otherRevision(String?)
@@ -127,6 +135,7 @@ public enum Exclusion: Hashable, Sendable, CustomStringConvertible {
         case .data(let refusal): refusal.description
         case .localOnly: "the site serves this model to its own users only"
         case .lacks(let missing): "the variant lacks \(missing.names.joined(separator: ", "))"
+        case .failedProbe(let fault): "a probe has found that \(fault.symptom) (\(fault.remedy))"
         case .lacksEndpoint: "it does not list the task's path"
         case .contextTooShort(let has, let needs): "its context length is \(has) tokens, the request needs about \(needs)"
         case .otherRevision(let found): "its revision is \(found ?? "unknown")"
@@ -158,7 +167,7 @@ public enum Exclusion: Hashable, Sendable, CustomStringConvertible {
         switch self {
         case .unreachable, .draining, .notRunning, .failedLately, .endsTooSoon: true
         case .siteNotAllowed, .forbidden, .notVouched, .highAssurance, .data, .blocked, .localOnly, .lacks, .contextTooShort,
-            .otherRevision, .otherDtype, .otherVariant, .notPinned, .lacksEndpoint:
+            .otherRevision, .otherDtype, .otherVariant, .notPinned, .failedProbe, .lacksEndpoint:
             false
         }
     }

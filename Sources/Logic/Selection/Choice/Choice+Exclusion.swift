@@ -23,12 +23,10 @@ extension Choice {
     @inline(__always)
     public func mismatch(of candidate: Candidate, with needs: RequestNeeds) -> Exclusion? {
         if !candidate.usableCapabilities.isSuperset(of: needs.capabilities) {
-            return .lacks(needs.capabilities.subtracting(candidate.usableCapabilities))
+            return candidate.lack(of: needs.capabilities)
         }
-        if !needs.reliable.isEmpty, case let failing = candidate.variant.unreliableCapabilities.intersection(needs.reliable),
-            !failing.isEmpty
-        {
-            return .lacks(failing)
+        if needs.asksToThink, let fault = candidate.variant.probe?.faults.first(breaking: .reasoning) {
+            return .failedProbe(fault)
         }
         if needs.contextTokens > candidate.maxContextTokens {
             return .contextTooShort(has: candidate.maxContextTokens, needs: needs.contextTokens)

@@ -75,7 +75,7 @@ extension RequestNeeds {
             var variantID: String?
             var variant: VariantBinding?
             var endpoint: String?
-            var reliable: Capabilities = []
+            var asksToThink = false
             var data = DataRestrictions.none
         }
 
@@ -133,10 +133,10 @@ extension RequestNeeds {
         set { pinned.endpoint = newValue }
     }
 
-    /// The capabilities that a candidate's probe must not have withdrawn.
-    public var reliable: Capabilities {
-        get { pins?.values.reliable ?? [] }
-        set { pinned.reliable = newValue }
+    /// Whether the request asks for reasoning. It is looked at only if a probe has withdrawn that somewhere.
+    public var asksToThink: Bool {
+        get { pins?.values.asksToThink ?? false }
+        set { pinned.asksToThink = newValue }
     }
 
     /// The requirements that the request's data places on the serving site.

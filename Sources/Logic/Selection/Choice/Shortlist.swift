@@ -159,7 +159,7 @@ struct EligibilityFilter {
     init(_ needs: borrowing RequestNeeds) {
         isPlain =
             needs.sites == nil && needs.blocks == nil && needs.data.isEmpty && !needs.namesVariant
-            && needs.variant == nil && needs.endpoint == nil && needs.policy != .pinned && needs.reliable.isEmpty
+            && needs.variant == nil && needs.endpoint == nil && needs.policy != .pinned && !needs.asksToThink
         needsVouching = !needs.ignoresAccess && needs.user != nil
     }
 

@@ -7,21 +7,33 @@ extension ProbeFault {
         case .noToolParser, .callAsText, .callLost, .toolResultRejected: .tools
         case .schemaIgnored: .structuredOutput
         case .reasoningInText: .reasoning
-        case .markersInText, .serversDiffer: []
+        case .markersInText: .chat
+        case .serversDiffer: []
         }
+    }
+
+    /// What a user whose request is refused for it can do.
+    var remedy: String {
+        let omitted =
+            switch capability {
+            case .tools: "leave out the tools, "
+            case .structuredOutput: "leave out the schema, "
+            case .reasoning: "do not ask for reasoning, "
+            default: ""
+            }
+        return omitted + "choose another model, or ask the site's operator to run meshnode probe"
     }
 }
 
-extension Variant {
-    /// The capabilities that have failed its probe. One that its site declares is never withdrawn.
-    package var withdrawnCapabilities: Capabilities {
-        guard let probe, capabilities.provenance != .declared else { return [] }
-        let failed = Capabilities(probe.faults.map(\.capability))
-        return reasoning == nil ? failed : failed.subtracting(.reasoning)
-    }
+extension [ProbeFault] {
+    /// The first that breaks one of these capabilities.
+    package func first(breaking needed: Capabilities) -> ProbeFault? { first { !$0.capability.isDisjoint(with: needed) } }
+}
 
-    /// The withdrawn capabilities that it still serves if nobody else can. A server without a tool parser simply lacks tools.
-    package var unreliableCapabilities: Capabilities {
-        withdrawnCapabilities.subtracting(probe?.faults.contains(.noToolParser) == true ? .tools : [])
+extension Variant {
+    /// The capabilities that have failed its probe, declared or not. It gets no request that needs one.
+    package var withdrawnCapabilities: Capabilities {
+        guard let probe else { return [] }
+        return Capabilities(probe.faults.map(\.capability))
     }
 }

@@ -43,6 +43,17 @@ public struct Receipt: Sendable, Equatable {
 
     /// The first word of an outcome.
     public static func kind(ofOutcome outcome: String) -> String { String(outcome.prefix { $0 != ":" }) }
+
+    /// Keeps only the first word of its outcome, and of those of its attempts.
+    package mutating func removeReasons() {
+        outcome = Self.kind(ofOutcome: outcome)
+        guard var decision else { return }
+        for index in decision.steps.indices {
+            decision.steps[index].ended = Self.kind(ofOutcome: decision.steps[index].ended)
+        }
+        self.decision = decision
+    }
+
     /// The first words that an outcome may have.
     public static let outcomes = ["answered", "failed", "interrupted", "clientGone", "retried"]
 }

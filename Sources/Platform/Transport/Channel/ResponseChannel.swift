@@ -107,16 +107,6 @@ public final class ResponseChannel: Sendable {
         return isFirst
     }
 
-    /// Fails the response: with the given head and body if it has not started, otherwise with a stream error.
-    public func fail(_ head: Head, body: String, else message: String) {
-        if begin(head) {
-            _ = offer(Array(body.utf8))
-            end()
-        } else {
-            end(TransportError(.connectionLost, message))
-        }
-    }
-
     /// Sets the action to run on the consumer's thread when it abandons the response. Runs immediately if it already has.
     public func onAbandoned(_ action: @escaping @Sendable () -> Void) {
         let wasAbandoned: Bool = state.withLock {

@@ -41,7 +41,7 @@ private func response(_ action: GatewayErrorAction) -> (Int, WireValue)? {
             Issue.record("no answer")
             return
         }
-        #expect(found == status && body == text)
+        #expect(found == status && body == Array(text.utf8))
     }
 
     @Test(
@@ -74,7 +74,7 @@ private func response(_ action: GatewayErrorAction) -> (Int, WireValue)? {
             "API request failed with status code: 999", "API request failed with status code: x",
             "API request failed with status code: 200\nResponse text: {}", "API request failed",
         ])
-    func noNested(text: String) { #expect(UpstreamRefusal(inText: text) == nil) }
+    func noNested(text: String) { #expect(UpstreamRefusal(in: ServerWords(text)) == nil) }
 
     @Test(
         "client errors keep their status, message and parameter",

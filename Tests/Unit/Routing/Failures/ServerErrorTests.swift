@@ -51,7 +51,7 @@ private func fault(_ data: String) -> StreamFault? {
     ] as [(String, String, Int, [Dialect])])
 func errorEventsOfEveryDialectAreFaults(data: String, code: String, status: Int, ends: [Dialect]) throws {
     let found = try #require(fault(data))
-    #expect(found.code == code && found.status == status && found.message == "m" && found.endsStreamIn == ends)
+    #expect(found.code == code && found.status == status && found.words == "m" && found.endsStreamIn == ends)
 }
 
 @Test(arguments: [
@@ -62,5 +62,17 @@ func otherEventsAreNoFaults(data: String) { #expect(fault(data) == nil) }
 
 @Test func aBreakThatANodeReportedIsSaidOnce() {
     let first = StreamBreak(code: "upstream_lost", message: "reset: by peer", site: "c")
-    #expect(StreamBreak(StreamFault(code: first.code, message: first.sentence(in: .openAI)), site: "c") == first)
+    let reported = StreamFault(code: first.code, message: "", words: first.sentence(in: .openAI))
+    #expect(StreamBreak(reported, site: "c").sentence(in: .openAI) == first.sentence(in: .openAI))
+}
+
+@Test(arguments: [
+    #"{"error":{"message":"SECRET","code":"SECRET","type":"SECRET","param":"SECRET","reason":"SECRET"}}"#,
+    #"{"error":{"message":"SECRET","type":"mesh_stream_interrupted","code":"SECRET"}}"#, #"{"error":"SECRET"}"#,
+])
+func aBreakShowsNoWordOfItsServer(data: String) throws {
+    let broken = StreamBreak(try #require(fault(data)), site: "c")
+    var shown = "\(broken) \(String(reflecting: broken)) \(broken.sentence(in: .openAI))"
+    dump(broken, to: &shown)
+    #expect(!shown.contains("SECRET") && broken.words == "SECRET")
 }

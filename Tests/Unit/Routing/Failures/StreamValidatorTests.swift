@@ -1,3 +1,4 @@
+import Dialects
 import Testing
 
 @testable import Routing
@@ -68,7 +69,7 @@ private let done = "data: [DONE]\n\n"
         for piece in [1, Int.max] {
             let (valid, fault) = validate(word + "data: \(text)\n\n" + done, piece: piece)
             #expect(valid == word)
-            #expect(fault?.code == "upstream_error" && fault?.status == status && fault?.message == "m")
+            #expect(fault?.code == "upstream_error" && fault?.status == status && fault?.words == "m")
         }
     }
 

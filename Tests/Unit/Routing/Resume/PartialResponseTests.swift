@@ -97,7 +97,7 @@ struct PartialResponseTests {
                 + #"data: {"error":{"message":"why","type":"mesh_stream_interrupted","param":null,"code":"upstream_stalled","site":"b"}}"#
                 + "\n\n" + chunk(#"{"content":"more"}"#))
         #expect(output == chunk(#"{"content":"One"}"#))
-        #expect(fault?.code == "upstream_stalled" && fault?.message == "why")
+        #expect(fault?.code == "upstream_stalled" && fault?.words == "why")
     }
 
     @Test(

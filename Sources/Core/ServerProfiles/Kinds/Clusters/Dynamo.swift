@@ -25,7 +25,7 @@ struct Dynamo: ServerProfile {
             #"{"model":"meshnode-probe","messages":[{"role":"user","content":"x"}],"cache_salt":"x","\#(unknownField)":1}"#
         guard let response = try await server.sendUnlessClosed(ServerRequest("/v1/chat/completions", body: Array(body.utf8)))
         else { return false }
-        let message = ErrorBody(status: response.status, body: response.body).message
+        let message = ErrorBody.messageForOwnRequest(status: response.status, body: response.body)
         return message.hasSuffix("Unsupported parameter(s): `\(unknownField)`")
     }
 

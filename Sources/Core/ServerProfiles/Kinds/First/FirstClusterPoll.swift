@@ -96,7 +96,7 @@ struct FirstClusterPoll {
 
     /// The status and error message of a response, for the log.
     private static func describe(_ response: BufferedHTTPResponse) -> String {
-        let error = ErrorBody(status: response.status, body: response.body)
-        return "\(response.status) \(error.message.prefix(300))"
+        let message = ErrorBody.messageForOwnRequest(status: response.status, body: response.body)
+        return "\(response.status) \(message.prefix(300))"
     }
 }

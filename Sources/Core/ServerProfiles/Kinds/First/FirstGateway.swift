@@ -70,7 +70,7 @@ extension FirstGateway: GatewayProfile {
         }
         if let report = gateway.reading(ofCertificateRefusal: list) ?? ServerReading(rateLimitedBy: list) { return report }
         guard let cards = list.json?["data"]?.items else {
-            let message = ErrorBody(status: list.status, body: list.body).message.prefix(300)
+            let message = ErrorBody.messageForOwnRequest(status: list.status, body: list.body).prefix(300)
             gateway.log("the FIRST gateway did not list its models: \(list.status) \(message)")
             return ServerReading(unlistedState: list.status == 503 ? .maintenance : .failed)
         }
@@ -105,7 +105,8 @@ extension FirstGateway: GatewayProfile {
             state: .starting, reason: "its FIRST gateway has no replica ready", etaSeconds: seconds("startup_eta_sec"),
             typicalSeconds: seconds("typical_startup_sec"))
         let notices = (info["maintenance_notices"]?.pairs ?? []).map { "\($0.name): \($0.value.text ?? "no notice")" }
-        let isStarting = start.etaSeconds != nil || start.typicalSeconds != nil || error.message.contains(" is starting")
+        let isStarting =
+            start.etaSeconds != nil || start.typicalSeconds != nil || error.message.satisfies { $0.contains(" is starting") }
         guard !isStarting, !notices.isEmpty else { return start }
         return ModelAbsence(
             state: .maintenance,
@@ -113,7 +114,7 @@ extension FirstGateway: GatewayProfile {
     }
 
     package func meaning(of error: ErrorBody) -> GatewayError {
-        if let upstream = UpstreamRefusal(inText: error.message) ?? UpstreamRefusal(relayedIn: error) {
+        if let upstream = UpstreamRefusal(in: error.message) ?? UpstreamRefusal(relayedIn: error) {
             return .relayed(status: upstream.status, body: upstream.body)
         }
         switch error.status {
@@ -128,40 +129,5 @@ extension FirstGateway: GatewayProfile {
         case 400..<500: return .badRequest
         default: return .broken
         }
-    }
-}
-
-/// An inference server's error response, recovered from the exception text of FIRST's function: `API request failed with status code: 400`, then
-/// lines with `Response text: {…}` and `Response headers: {…}`.
-struct UpstreamRefusal: Equatable {
-    var status: Int
-    /// The body in OpenAI's format; unchanged if it already had that format.
-    var body: String
-
-    init?(inText text: String) {
-        guard let response = UpstreamErrorResponse(message: PythonException(text: text).message), response.status >= 400
-        else { return nil }
-        status = response.status
-        body = Self.openAIBody(response.body ?? "", status: status)
-    }
-
-    /// A gateway of version 2 passes a server's rejection on with its status, and with its body as the message.
-    init?(relayedIn error: ErrorBody) {
-        guard error.code == "internal_error", (400..<500).contains(error.status) else { return nil }
-        status = error.status
-        body = Self.openAIBody(error.message, status: status)
-    }
-
-    private static func openAIBody(_ text: String, status: Int) -> String {
-        let type = status < 500 ? "invalid_request_error" : "server_error"
-        guard let root = try? WireJSON.parse(text), root.pairs != nil else {
-            return openAIError(message: text, type: type, code: nil)
-        }
-        if root["error"]?.pairs != nil { return text }
-        // The error format of older vLLM versions.
-        return openAIError(
-            message: root["message"]?.scalarText ?? root["detail"]?.scalarText ?? text,
-            type: root["type"]?.scalarText ?? type,
-            parameter: root["param"]?.scalarText, code: root["code"]?.scalarText)
     }
 }
