@@ -23,6 +23,9 @@ extension NodeAPI {
         let request = prepared.request
         try rejectSuccessor(prepared.routes, of: name)
         let bound = Prepared(request: request, routes: prepared.routes, tokens: prepared.tokens, vectorName: nil)
+        if request.needs.variant == nil, let id = request.needs.variantID {
+            request.needs.variant = prepared.routes.candidates.weights(named: id).map { VariantBinding($0, .same) }
+        }
         let hasOwnChoice = request.needs.mayChangeVariant || request.needs.variantID != nil || request.needs.variant != nil
         guard !hasOwnChoice, let keeper = registry.current.variantKeeper else { return try await dispatch(bound, call) }
         let variant = try await keeper.variant(for: name, at: prepared.routes, request.needs, on: call.worker.loop)

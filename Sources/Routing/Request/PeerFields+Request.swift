@@ -24,6 +24,7 @@ extension PeerFields {
             deadline: nanosecondsLeft.map { now &+ $0 } ?? .max)
         request.needs.promptTokens = promptTokens
         request.needs.answerTokens = answerTokens
+        if let variant { request.needs.variant = variant }
         request.priority = priority
         request.patience = patience
         request.project = user?.project
@@ -45,6 +46,9 @@ extension PeerFields {
         if request.attempt.isContinuation { connection.field("Meshnode-Continues", "1") }
         if request.history != AttemptHistory() { connection.field("Meshnode-History", request.history.text) }
         if let filled = request.filledFields { connection.field("Meshnode-Filled", filled.text) }
+        if let variant = request.needs.variant, variant.text.utf8.count <= maxTextBytes {
+            connection.field("Meshnode-Variant", variant.text)
+        }
         guard let transfer = request.attempt.transfer else { return }
         connection.field("Meshnode-Keep", transfer.owner.label)
         if let base = transfer.difference?.base { connection.field("Meshnode-Base", base.hex) }

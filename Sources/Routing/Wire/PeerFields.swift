@@ -2,6 +2,7 @@ import Base
 import Dialects
 import Gossip
 import LocalModels
+import Selection
 import Transport
 
 /// A node-to-node header is invalid.
@@ -37,12 +38,14 @@ struct PeerFields: Equatable {
     var mustStay = false
     var history = AttemptHistory()
     var filled: FilledFields?
+    /// The weights that must answer; nil for any.
+    var variant: VariantBinding?
 
     init() {}
 
     private enum Name: UInt8 {
         case model, requestID, user, admission, priority, tokens, deadline, identity, continues, keep, base, history, filled
-        case wait, stay
+        case variant, wait, stay
 
         init?(_ text: UnsafeRawBufferPointer) {
             guard text.count > 9 else { return nil }
@@ -61,6 +64,7 @@ struct PeerFields: Equatable {
             case UInt8(ascii: "b"): self = .base
             case UInt8(ascii: "h"): self = .history
             case UInt8(ascii: "f"): self = .filled
+            case UInt8(ascii: "v"): self = .variant
             case UInt8(ascii: "w"): self = .wait
             case UInt8(ascii: "s"): self = .stay
             default: return nil
@@ -83,6 +87,7 @@ struct PeerFields: Equatable {
             case .base: "meshnode-base"
             case .history: "meshnode-history"
             case .filled: "meshnode-filled"
+            case .variant: "meshnode-variant"
             case .wait: "meshnode-wait"
             case .stay: "meshnode-stay"
             }
@@ -155,6 +160,9 @@ struct PeerFields: Equatable {
                 throw invalid(name, "left=N; crashes=N; ran=N; proven=0 or 1; stop=0 or 1")
             }
             history = parsed
+        case .variant:
+            variant = VariantBinding(text: try text(value, name))
+            guard variant != nil else { throw invalid(name, "strength=same or notDifferent, then the evidence of weights") }
         case .filled:
             filled = FilledFields(String(decoding: value, as: UTF8.self))
             guard filled != nil else { throw invalid(name, "names of fields, at most \(FilledFields.maxBytes) bytes") }

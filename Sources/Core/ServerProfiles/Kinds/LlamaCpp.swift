@@ -35,7 +35,7 @@ struct LlamaCpp: ServerProfile {
         lacksToolParser: { $0.hasPrefix("tools param requires --jinja") })
 
     func interpret(_ card: inout ModelCard) {
-        card.observation.dtype = card.members["meta"]?["ftype"]?.text
+        card.observation.record(meta: card.members["meta"])
         guard let status = card.members["status"], let value = status["value"]?.text else {
             return card.setEdition(by: [card.members["meta"]])
         }
