@@ -96,7 +96,7 @@ def await_states(node: Node, *states: str, name: str = "m") -> None:
 
 def test_nothing_but_an_operator_moves_the_variant_of_a_name(tmp_path, servers):
     first, second = servers
-    with Federation(tmp_path, None, [], [first.entry(aliases=["short"])], [], health=HEALTH) as mesh:
+    with Federation(tmp_path, None, [], [first.entry(aliases=["short"], revision="r1")], [], health=HEALTH) as mesh:
         await_states(mesh.c, "running")
         chosen = variant(embed(mesh.c))
         assert weights(mesh.c, "short") == 1
@@ -122,6 +122,7 @@ def test_nothing_but_an_operator_moves_the_variant_of_a_name(tmp_path, servers):
 
         # The same entry gets other weights.
         first.weights = 3
+        mesh.b.reload(models=[first.entry(aliases=["short"], revision="r3")])
         for node in (mesh.b, mesh.c):
             wait_for("the change is noticed", lambda node=node: "no site offers these weights" in embed(node).text, SECONDS)
         assert f"stay with variant {chosen}" in embed(mesh.c).text and weights(mesh.c, "short") is None
@@ -138,11 +139,11 @@ def test_nothing_but_an_operator_moves_the_variant_of_a_name(tmp_path, servers):
 def test_replicas_agree_on_the_variant(tmp_path, servers):
     first, second = servers
     with Replicas(tmp_path, 0, health=HEALTH) as site:
-        one, two = site.add_replica(models=[]), site.add_replica(models=[second.entry()])
+        one, two = site.add_replica(models=[]), site.add_replica(models=[second.entry(revision="r2")])
         site.await_agreement()
         # Each chooses while the other is away. The earlier choice wins.
         two.kill()
-        one.reload(models=[first.entry()])
+        one.reload(models=[first.entry(revision="r1")])
         wait_for("the first vector", lambda: weights(one) == 1, SECONDS)
         one.kill()
         two.start()
