@@ -39,7 +39,8 @@ class Handler(JSONHandler):
     def do_GET(self) -> None:
         info = {"model_id": "e5", "model_sha": f"{self.owner.weights:040}", "max_input_length": CONTEXT_TOKENS}
         pages = {"/info": info, "/health": {}}
-        status = 503 if not self.owner.is_up else 200 if self.path in pages else 404
+        is_unhealthy = self.path == "/health" and not self.owner.is_up
+        status = 503 if is_unhealthy else 200 if self.path in pages else 404
         self.answer(status, pages.get(self.path, {}))
 
     def do_POST(self) -> None:
