@@ -115,8 +115,7 @@ def test_nothing_but_an_operator_moves_the_variant_of_a_name(tmp_path, servers):
         # A site's own variant is its first choice, even while that is down.
         first.is_up = False
         await_states(mesh.b, "running", "failed")
-        away = embed(mesh.b)
-        assert refusal(away) == (503, "model_not_running") and f"variant={other}" in away.text
+        assert refusal(embed(mesh.b)) == (503, "model_not_running")
         first.is_up = True
         await_states(mesh.b, "running", "running")
         assert weights(mesh.b) == 1
@@ -126,7 +125,9 @@ def test_nothing_but_an_operator_moves_the_variant_of_a_name(tmp_path, servers):
         mesh.b.reload(models=[first.entry(aliases=["short"], revision="r3")])
         for node in (mesh.b, mesh.c):
             wait_for("the change is noticed", lambda node=node: "no site offers these weights" in embed(node).text, SECONDS)
-        assert f"stay with variant {chosen}" in embed(mesh.c).text and weights(mesh.c, "short") is None
+        away = embed(mesh.c).text
+        assert f"stay with variant {chosen}" in away and f"variant={other}" in away
+        assert weights(mesh.c, "short") is None
         wait_for("the finding", lambda: f"their variant {chosen}" in json.dumps(mesh.c.read("/mesh/health")), SECONDS)
 
         assert mesh.c.client.post("/mesh/variant", json={"model": "m", "variant": other}).status_code == 403
