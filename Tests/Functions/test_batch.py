@@ -73,14 +73,14 @@ def run(work, beside, tmp_path: pathlib.Path):
     """Runs the function on a file of these lines."""
 
     def start(*text: str, directories: list[str] = [str(tmp_path)], roots: list[str] = [], username: str = "u@x.org",
-              environment: dict | None = None, worker: dict = {}, **named: str) -> dict:
+              environment: dict | None = None, worker: dict = {}, own: dict = {}, **named: str) -> dict:
         source = tmp_path / "in.jsonl"
         source.write_text("\n".join(text))
         running: Worker = work("batch.py", "meshnode_batch", {
             "model_params": {"input_file": str(source), "model": "served", **named}, "batch_id": "b", "username": username,
             "meshnode": {"version": 1, "directories": directories, "roots": roots, "server": {"url": beside.url},
                          "callback": {"url": f"{beside.url}/report", "token": "secret"},
-                         "fields": {"parts": ["messages"]}}},
+                         "fields": {"parts": ["messages"]}, **own}},
             environment={"MESHNODE_BATCH_CONCURRENCY": "3", **(environment or {})}, **worker)
         return running.result()
 
@@ -101,6 +101,18 @@ def test_each_line_has_its_answer_or_its_error(run, beside, tmp_path: pathlib.Pa
     assert result["total_tokens"] == 15
     assert {token for token, _ in beside.reports} == {"Bearer secret"}
     assert beside.reports[0][1]["lines"] == 6 and beside.reports[-1][1]["ended"] is True
+
+
+def test_a_guests_urls_are_not_fetched(run, beside):
+    def ask(name: str, part: dict) -> str:
+        body = {"prompt": name, "messages": [{"role": "user", "content": [part]}]}
+        return json.dumps({"custom_id": name, "url": "/v1/chat/completions", "body": body})
+
+    url = "http://inside.invalid/scan.png"
+    result = run(ask("text", {"text": url}), ask("image", {"image_url": {"url": url}}),
+                 own={"refusesURLs": True})
+    assert beside.asked == ["text"]
+    assert "data: URL" in lines(result["errors_file"])[0]["error"]["message"]
 
 
 def test_every_python_and_old_workers(run, python: str):

@@ -138,6 +138,8 @@ extension RoutingFailure {
             self.init(.notVouched, status: 403, "no site that has \(model) may serve you from here: \(serving)")
         case .highAssurance:
             self.init(.highAssurance, status: 403, "\(model) is not available through this node: \(serving)")
+        case .data(.notFetched):
+            self.init(.unsupported, status: 400, "no site that has \(model) takes this request: \(serving)")
         case .data: self.init(.dataPolicy, status: 403, "your data may not go to \(model): \(serving)")
         default: self.init(.forbidden, status: 403, "\(model) is not available to you: \(first)")
         }

@@ -221,6 +221,7 @@ extension MeshPort {
         guard let named = scan.model, bytes[named].elementsEqual(model.id.utf8) else {
             throw HTTPSyntaxError(status: 400, reason: "the model in the body does not match Meshnode-Model")
         }
+        if scan.hasURLs { try checkFetching(for: request, by: model) }
         if request.route == .tasks { try address(request, to: scan.endpoint, in: bytes, of: model) }
         request.body = range
         request.form.modelRange = named
@@ -235,6 +236,13 @@ extension MeshPort {
         if let routes = state.view.routes[model.id] { state.indexPrompt(of: request, scan, at: routes) }
         // A continuation's prompt is not charged here, so check the body instead of trusting the peer's header alone.
         request.attempt.isContinuation = request.attempt.isContinuation && ResumePlan.isContinuation(bytes)
+    }
+
+    /// A server fetches from inside its site. No check of a URL can prevent that, since a name or a redirect may lead anywhere.
+    @inline(never)
+    private func checkFetching(for request: InferenceRequest, by model: LocalModel) throws(HTTPSyntaxError) {
+        guard request.inFlight.peer?.siteName != state.me.site, !model.variant.fetchesForGuests else { return }
+        throw HTTPSyntaxError(status: 403, reason: "\(model.id) at site \(state.me.site): \(DataRefusal.notFetched)")
     }
 
     /// The entry node's word does not count: only a listed endpoint is reached.
@@ -252,6 +260,8 @@ extension MeshPort {
 
     @inline(never)
     private func refuse(_ exchange: HTTPExchange, _ model: LocalModel, body error: HTTPSyntaxError) async {
+        // After a refusal by policy, the entry node tries another site.
+        if error.status == 403 { return await forbid(exchange, .forbidden, error.reason) }
         let code =
             switch error.status {
             case 409: "unknown_base"

@@ -117,6 +117,14 @@ def test_models_and_data_that_stay_at_their_site(taken: Taken):
     assert outcome(chat(taken.beta, taken.key, "labelled", says, Meshnode_Data_Class="shareable")) == SERVED
 
 
+def test_its_urls_are_not_fetched(taken: Taken):
+    part = {"type": "image_url", "image_url": {"url": "http://inside.invalid/scan.png"}}
+    body = json.dumps({"model": "open", "messages": [{"role": "user", "content": [part]}]}).encode()
+    head = {"Meshnode-Model": "open", "Meshnode-Identity": statement(taken.key, claims())}
+    answer = send(taken.key, taken.beta.mesh, "/v1/chat/completions", body, head)
+    assert outcome(answer) == DENIED and "data: URL" in answer.text
+
+
 def test_statements_that_are_not_its_own_or_not_good(taken: Taken):
     now = int(time.time())
     # A statement that gamma made for beta, word for word.

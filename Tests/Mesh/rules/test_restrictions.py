@@ -118,7 +118,7 @@ def test_a_server_fetches_only_for_its_own_site(pair: Pair):
     for path, body in WITH_URLS:
         assert URL.encode() in pair.server.received(pair.serving.post(path, json=body)).raw
         with nothing_runs(pair):
-            assert "data: URL" in refusal(pair.entry.post(path, json=body), 403)
+            assert "data: URL" in refusal(pair.entry.post(path, json=body))
     with nothing_runs(pair):
         assert "data: URL" in failure_in_batch(pair, WITH_URLS[0][1])
 

@@ -52,7 +52,7 @@ extension FirstCapability {
         let label = DataLabel(
             classes: dataClassNames(arguments["data_classes"] ?? ""),
             sites: arguments["data_sites"]?.split(separator: ",").map(String.init))
-        try checkAccess(of: model, for: user, dataClasses: label.classes, requester)
+        let variant = try checkAccess(of: model, for: user, dataClasses: label.classes, requester)
         let request = SiteBatchRequest(inputFile: input, model: model, outputFolder: arguments["output_folder_path"])
         guard user.project.map(Project.isName) ?? true else {
             throw APIError(400, code: "bad_question", "invalid project name")
@@ -60,7 +60,8 @@ extension FirstCapability {
         if !requester.isOurs { try await chargePeerQuotas(of: user, from: requester.entry, "\(id)", model: model) }
         let terms = SiteBatches.Terms(
             user: user, proof: requester.proof, token: requester.token,
-            key: requester.entry == meshState.me ? arguments["key"] : nil, label: label, entry: requester.entry)
+            key: requester.entry == meshState.me ? arguments["key"] : nil, label: label, entry: requester.entry,
+            refusesURLs: !requester.isOurs && !variant.fetchesForGuests)
         let batch = try await batches.begin(
             request, id, under: terms, cluster: arguments["cluster"] ?? meshState.me.site,
             framework: arguments["framework"] ?? "vllm")
@@ -83,10 +84,10 @@ extension FirstCapability {
         } catch { throw APIError(error) }
     }
 
-    /// Applies this site's own rules, whatever the entry node allowed.
+    /// Applies this site's own rules, whatever the entry node allowed. Returns the model's variant.
     private func checkAccess(
         of model: String, for user: RequestUser, dataClasses: [String], _ requester: StoredObjectRequester
-    ) throws(APIError) {
+    ) throws(APIError) -> Variant {
         guard let local = meshState.view.routes[model]?.candidates.first(where: \.isLocal) else {
             throw APIError(404, code: "model_not_found", "this node has no model \(model.prefix(200))")
         }
@@ -107,6 +108,7 @@ extension FirstCapability {
         if meshState.blocks.current?.model(model, nowSeconds: wallSeconds()) != nil {
             throw APIError(403, code: "blocked", "\(model) is blocked by this node's operator")
         }
+        return variant
     }
 
     private func ownedBatches(_ requester: StoredObjectRequester, _ batches: SiteBatches) async throws(APIError)

@@ -66,6 +66,8 @@ package final class SiteBatches: Sendable {
         let key: String?
         let label: DataLabel
         let entry: NodeID
+        /// Whether a line with a URL fails, because it is a guest's.
+        var refusesURLs = false
     }
 
     /// Submits a file to the batch function.
@@ -110,7 +112,8 @@ package final class SiteBatches: Sendable {
         // 3. Submit.
         var compute = ComputeTaskRequest(
             endpoint: target.endpoint, function: function,
-            arguments: Self.arguments(request, id, username: owner.username, at: target, secret: secret),
+            arguments: Self.arguments(
+                request, id, username: owner.username, at: target, secret: secret, refusesURLs: terms.refusesURLs),
             endpointConfig: target.endpointConfig, userRuntime: target.userRuntime,
             deadlineSeconds: Double(Self.maxAgeSeconds))
         compute.isBatch = true
@@ -188,7 +191,8 @@ extension SiteBatches {
     ///
     /// - Parameter secret: the token that MeshNode's function authenticates with; nil for FIRST's function.
     static func arguments(
-        _ request: SiteBatchRequest, _ id: StoredObjectID, username: String, at target: SiteBatchTarget, secret: String?
+        _ request: SiteBatchRequest, _ id: StoredObjectID, username: String, at target: SiteBatchTarget, secret: String?,
+        refusesURLs: Bool = false
     ) -> String {
         var parameters = [
             WirePair("input_file", .string(request.inputFile)), WirePair("model", .string(target.upstreamModel)),
@@ -212,7 +216,7 @@ extension SiteBatches {
                         "version": .integer(1), "server": (try? WireJSON.parse(target.serverJSON)) ?? .null,
                         "directories": .list(target.paths.directories(of: username).map { .string($0) }),
                         "roots": .list(target.paths.roots(of: username).map { .string($0) }),
-                        "callback": callback, "fields": .dictionary(fields),
+                        "callback": callback, "fields": .dictionary(fields), "refusesURLs": .bool(refusesURLs),
                     ])))
         }
         return TaskArguments.encode(arguments: [.dictionary(payload)])

@@ -108,7 +108,7 @@ extension Choice {
             return .data(refusal)
         }
         if candidate.variant.highAssurance, !candidate.isLocal { return .highAssurance(api: candidate.api) }
-        if !candidate.isLocal, candidate.variant.policy == "local" { return .localOnly }
+        if candidate.isRemote, candidate.variant.policy == "local" { return .localOnly }
         if needs.ignoresAccess { return nil }
         guard let vouching = candidate.vouching, let user = needs.user?.identity else {
             return accessExclusion(candidate, needs.user?.identity, needs)

@@ -7,7 +7,8 @@ The order is what FIRST's batch function gets, and a member of our own beside it
      "meshnode": {"version": 1, "directories": ["/path", ...], "roots": ["/path", ...],
                   "server": {"url": "http://127.0.0.1:8000", "keyEnvironment": "NAME" | null, "caFile": "/path" | null} | null,
                   "callback": {"url": "https://node/...", "token": "<secret>", "ca": "PEM" | null, "proxy": "http://..." | null},
-                  "fields": {"removed": [NAME, ...], "refused": [...], "containers": [...], "parts": [...], "signatures": [...]}}}
+                  "fields": {"removed": [NAME, ...], "refused": [...], "containers": [...], "parts": [...], "signatures": [...]},
+                  "refusesURLs": true if the server must fetch nothing for this user}}
 
 `fields` has the node's rules for the fields of a request (ServerFields.swift), which apply to each line.
 
@@ -34,7 +35,7 @@ from typing import Any
 
 
 def meshnode_batch(order: "dict[str, Any]") -> "dict[str, Any]":
-    import contextlib, http.client, json, os, queue, shlex, socket, ssl, stat, subprocess, threading, time
+    import contextlib, http.client, json, os, queue, re, shlex, socket, ssl, stat, subprocess, threading, time
     import urllib.error, urllib.request
     from typing import Any, BinaryIO, Callable, Optional
     from urllib.parse import urlsplit
@@ -215,7 +216,7 @@ def meshnode_batch(order: "dict[str, Any]") -> "dict[str, Any]":
         if isinstance(value, dict):
             value.pop("uuid", None)
         if is_media and isinstance(value, str) and names_file(value):
-            raise ValueError("the body has media that could be a file of the server; send a data: URL or an https: URL")
+            raise ValueError("the body has media that could be a file of the server; send a data: URL")
         for item in value if isinstance(value, list) else ():
             check_media(item, is_media)
         media = ("url", "data") if is_media else (
@@ -225,11 +226,21 @@ def meshnode_batch(order: "dict[str, Any]") -> "dict[str, Any]":
             if name in ("content", "output") or name in media and not is_inline:
                 check_media(member, name in media)
 
+    def has_url(value: Any, is_text: bool = True) -> bool:
+        """Whether messages or content parts have a URL anywhere but in their text."""
+        if isinstance(value, dict):
+            return any(has_url(member, name in ("content", "output", "text")) for name, member in value.items())
+        if isinstance(value, list):
+            return any(has_url(item, is_text) for item in value)
+        return isinstance(value, str) and not is_text and bool(re.match(r"\s*[\w+.-]{1,16}:/", value))
+
     def screen(body: dict[str, Any]) -> dict[str, Any]:
         """The body without the fields that no server gets; ValueError if it is refused."""
         check_fields(body)
         for name in rules.get("parts", ()):
             check_media(body.get(name))
+            if own.get("refusesURLs") and has_url(body.get(name)):
+                raise ValueError("this site fetches no URLs for other sites' users; send the content as a data: URL")
         withheld = rules.get("removed", []) + rules.get("refused", [])
         return {name: value for name, value in body.items() if name not in withheld}
 

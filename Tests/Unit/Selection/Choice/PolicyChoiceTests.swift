@@ -33,6 +33,11 @@ private func exclusion(_ candidate: Candidate, _ needs: RequestNeeds) -> Exclusi
 }
 
 @Suite struct PolicyChoiceTests {
+    @Test func aLocalModelServesEveryNodeOfItsSite() {
+        #expect(exclusion(candidate("alpha") { $0.policy = "local" }, needs(alice)) == nil)
+        #expect(exclusion(candidate("beta") { $0.policy = "local" }, needs(alice)) == .localOnly)
+    }
+
     @Test func urlsGoToTheOwnSiteOrToOneThatFetchesForGuests() {
         var linking = needs(alice)
         linking.data.hasURLs = true
