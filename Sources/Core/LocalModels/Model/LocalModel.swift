@@ -102,7 +102,8 @@ public final class LocalModel: Sendable {
             serverLoad.withLock { $0 = load }
             return observe(observation)
         }
-        let isNews = pool.observe(observation, load: load, of: server)
+        let declared = declaration.withLock { Weights(nil, revision: $0.revision.value, dtype: $0.dtype.value) }
+        let isNews = pool.observe(observation, load: load, of: server, declared: declared)
         // A supplier publishes the pool at each of its ticks.
         guard isNews || pool.supplier == nil else { return false }
         return observePool()
@@ -172,7 +173,9 @@ public final class LocalModel: Sendable {
                 if let function = backend.function { next.direct?.function = function } else { next.direct = nil }
             }
             // Keep what a server reported earlier while it is down.
-            if observed.state != .running, !isReplaced {
+            let keepsEarlier = observed.state != .running && !isReplaced
+            next.addWeights(of: observed, earlier: variant, keepsEarlier: keepsEarlier)
+            if keepsEarlier {
                 if next.contextTokens.value == nil { next.contextTokens = variant.contextTokens }
                 if next.capabilities.value == nil {
                     next.capabilities = variant.capabilities

@@ -36,6 +36,10 @@ package final class ServerPool: Sendable {
         /// Others are preferred until this time, in monotonic nanoseconds.
         var avoidedUntil: UInt64 = 0
         var ejection = Ejection()
+        /// See `PoolWeights`. An embedder awaits the first polls of the others, so that a pool shows one vector from its start.
+        var lastWeights: PoolWeights.Server?
+        var hasOtherWeights = false
+        var awaitsOthers = false
         let work: WorkTracker
         let pacer: Pacer?
         /// The requests that wait for one of its slots, because it has their prompts cached.
@@ -44,7 +48,7 @@ package final class ServerPool: Sendable {
         package var state: ModelState { observation.state }
         /// Whether it is left out because it hangs or keeps failing.
         package var isEjected: Bool { ejection.isEjected }
-        var isUsable: Bool { isOpen && state == .running }
+        var isUsable: Bool { isOpen && state == .running && !hasOtherWeights && !awaitsOthers }
         var isTrusted: Bool { isUsable && !isEjected }
 
         package var probeFaults: [ProbeFault] { observation.probe?.faults ?? [] }
@@ -77,6 +81,7 @@ package final class ServerPool: Sendable {
         private var indices: [ObjectIdentifier: Int] = [:]
         var supplier: (any ServerSupplier)?
         var consent = StartSettings()
+        var weights = PoolWeights()
         var arrivals = Arrivals()
         /// The gate's count of requests that it could not even queue, at the last `takeLoad`.
         var turnedAway = 0
@@ -142,7 +147,9 @@ package final class ServerPool: Sendable {
             inherited[index].waiters = []
             inherited[index].throttledSlots = .max
         }
+        let weights = old.state.withLock { $0.weights }
         state.withLock { state in
+            state.weights = weights
             state.replaceMembers(with: inherited)
             resize(inherited)
         }
@@ -151,20 +158,24 @@ package final class ServerPool: Sendable {
     package func remove(_ server: InferenceServer) {
         state.withLock { state in
             state.replaceMembers(with: state.members.filter { $0.server !== server })
+            state.chooseWeights()
             resize(state.members)
         }
     }
 
     package func set(_ server: InferenceServer, isOpen: Bool, end: End?) {
-        change(server) { ($0.isOpen, $0.end) = (isOpen, end) }
+        changeAndChooseWeights(server) { ($0.isOpen, $0.end) = (isOpen, end) }
     }
 
+    /// - Parameter declared: the weights that the model's entry declares.
     /// - Returns: whether the poll differs from the server's last one.
     @discardableResult
-    func observe(_ observation: Observation, load: (running: Int, waiting: Int), of server: InferenceServer) -> Bool {
+    func observe(
+        _ observation: Observation, load: (running: Int, waiting: Int), of server: InferenceServer, declared: Weights
+    ) -> Bool {
         let observation = observation.bounded
         var hasChanged = false
-        change(server) { member in
+        changeAndChooseWeights(server) { member in
             hasChanged = member.observation != observation || member.reported != load
             // It has been restarted.
             if member.state != .running, observation.state == .running {
@@ -173,6 +184,10 @@ package final class ServerPool: Sendable {
             }
             member.observation = observation
             member.reported = load
+            guard observation.state == .running else { return }
+            let weights = observation.evidentWeights
+            member.lastWeights = PoolWeights.Server(
+                weights: weights, contradictsEntry: declared.compared(to: weights) == .different)
         }
         return hasChanged
     }
@@ -185,7 +200,6 @@ package final class ServerPool: Sendable {
             guard let index = state.index(of: server) else { return }
             let before = offeredSlots(of: state.members[index])
             body(&state.members[index])
-            // Most changes are polls that show nothing new, and must not cost time for each of the other servers.
             if offeredSlots(of: state.members[index]) != before { resize(state.members) }
         }
     }
@@ -203,7 +217,7 @@ package final class ServerPool: Sendable {
     }
 
     /// All of a member that the gate's size depends on, but its requests.
-    private func offeredSlots(of member: Member) -> (count: Int, isUsable: Bool, isTrusted: Bool) {
+    func offeredSlots(of member: Member) -> (count: Int, isUsable: Bool, isTrusted: Bool) {
         (slots(of: member), member.isUsable, member.isTrusted)
     }
 
@@ -266,21 +280,26 @@ package final class ServerPool: Sendable {
 
     /// What holds for every server that takes requests, and the adapters that any of them has. If none does, the state of the one that is closest to it.
     var observation: Observation {
-        let (members, supplier) = state.withLock { ($0.members, $0.supplier) }
+        let (all, supplier) = state.withLock { ($0.members, $0.supplier) }
+        let members = all.filter { !$0.hasOtherWeights && !$0.awaitsOthers }
+        let differing = all.count { $0.hasOtherWeights && $0.state == .running }
         let usable = members.filter(\.isUsable)
         guard var combined = usable.first?.observation else {
             let order: [ModelState] = [.starting, .queued, .unknown, .stopped, .failed]
             let closest = order.lazy.compactMap { state in members.first { $0.state == state } }.first ?? members.first
             var vacancy = supplier?.vacancy ?? closest?.observation ?? Observation(state: .offline)
             (vacancy.slots, vacancy.loadsOnRequest) = (nil, false)
+            vacancy.evidence.differingServers = differing
             return vacancy
         }
         for other in usable.dropFirst().map(\.observation) {
             combined.contextTokens = [combined.contextTokens, other.contextTokens].compactMap { $0 }.min()
             combined.location = max(combined.location, other.location)
+            combined.evidence.vector = combined.evidence.vector ?? other.evidence.vector
             combined.abilities.restrict(to: other.abilities)
             combined.adapters = Set(combined.adapters).union(other.adapters).sorted()
         }
+        combined.evidence.differingServers = differing
         combined.probe = ProbeResults(ofPool: usable.map(\.observation))
         (combined.slots, combined.loadsOnRequest) = (nil, false)
         if let end = usable.map({ $0.end?.at ?? .max }).max(), end != .max {

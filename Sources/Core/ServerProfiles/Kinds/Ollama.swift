@@ -1,5 +1,6 @@
 import Base
 import Dialects
+import Gossip
 import Selection
 import Transport
 
@@ -42,12 +43,15 @@ struct Ollama: ServerProfile {
             let mayBeOffered = poll.discovered != nil || !poll.wanted.isDisjoint(with: card.names)
             let location = mayBeOffered ? try await location(of: card.id, tag: tags[card.id], at: poll.server) : .unknown
             let digest = tags[card.id]?["digest"]?.text
+            let quantization = tags[card.id]?["details"]?["quantization_level"]?.text
             // A replaced model stays in memory until the next request.
             let running = loaded?[card.id].flatMap { digest == nil || $0["digest"]?.text ?? digest == digest ? $0 : nil }
             report.amend(card.names) {
                 $0.engineVersion = version
                 $0.location = location
                 $0.edition? += digest ?? ""
+                $0.evidence.digest = digest.map { "manifest:\($0)" }
+                $0.dtype = quantization.flatMap { Observation.quantization(inName: $0[...]) }
                 $0.isInMemory = running != nil
                 // It chooses a model's context when it loads it, unless the model sets one.
                 $0.contextTokens = running?["context_length"]?.positiveInteger
@@ -85,7 +89,10 @@ struct Ollama: ServerProfile {
         guard let shown = try await poll.server.sendUnlessClosed(ServerRequest("/api/show", model: model))?.json else {
             return nil
         }
-        poll.knowledge.amendFacts(of: model) { $0.contextTokens = $0.contextTokens ?? Self.ownContextTokens(shown) }
+        poll.knowledge.amendFacts(of: model) {
+            $0.contextTokens = $0.contextTokens ?? Self.ownContextTokens(shown)
+            $0.digest = Self.digestOfFile(shown)
+        }
         var detected = Abilities()
         guard let names = shown["capabilities"]?.items?.compactMap(\.text) else { return detected }
         detected.record([.chat, .completions], names.contains("completion"))
@@ -95,6 +102,14 @@ struct Ollama: ServerProfile {
         detected.record(.images, names.contains("vision"))
         detected.record(.reasoning, names.contains("thinking"))
         return detected
+    }
+
+    /// The digest of a model's only file of weights. That of its manifest also changes with a parameter such as the context.
+    private static func digestOfFile(_ shown: WireValue) -> String? {
+        let lines = (shown["modelfile"]?.text ?? "").split(separator: "\n")
+        let files = lines.filter { $0.hasPrefix("FROM ") || $0.hasPrefix("ADAPTER ") }
+        guard files.count == 1, case let parts = files[0].split(separator: "sha256-"), parts.count == 2 else { return nil }
+        return "sha256:\(parts[1])"
     }
 
     /// The context that a model sets for itself, among the lines of its parameters.
