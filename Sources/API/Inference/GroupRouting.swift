@@ -90,8 +90,8 @@ extension NodeAPI {
     {
         var needs = parsed.draft.needs
         let eligible =
-            parsed.route.fallsBack
-            ? group : ModelGroup(name: group.name, memberNames: [group.memberNames[0]], site: group.site)
+            parsed.route.makesVectors
+            ? ModelGroup(name: group.name, memberNames: [group.memberNames[0]], site: group.site) : group
         let usable = try usableMembers(of: eligible, &needs, call.caller)
         if let member = parsed.facts.scan.endpoint {
             // The tie holds for all members, so that the next one cannot take the task to another site.

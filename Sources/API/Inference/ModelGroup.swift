@@ -95,8 +95,3 @@ enum MemberFitness: Comparable {
         }
     }
 }
-
-extension InferenceRoute {
-    /// Vectors of two models must never be mixed, so only a group's first member makes them.
-    var fallsBack: Bool { self != .embeddings && self != .pooling }
-}

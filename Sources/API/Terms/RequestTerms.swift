@@ -102,10 +102,11 @@ package struct RequestConditions: Sendable, Equatable {
         for part in text.split(omittingEmptySubsequences: !text.allSatisfy(isSeparator), whereSeparator: isSeparator) {
             let pair = part.split(separator: "=", maxSplits: 1).map { String($0.trimmed) }
             switch (pair.first, pair.count) {
-            case ("revision", 2): revision = pair[1]
-            case ("dtype", 2): dtype = pair[1]
+            case ("revision", 2): revision = try Self.only(pair[1], after: revision)
+            case ("dtype", 2): dtype = try Self.only(pair[1], after: dtype)
             case ("variant", 2) where pair[1] == "any": mayChangeVariant = true
-            case ("variant", 2) where Weights.isID(pair[1]): variantID = pair[1].lowercased()
+            case ("variant", 2) where Weights.isID(pair[1]):
+                variantID = try Self.only(pair[1].lowercased(), after: variantID)
             default:
                 throw APIError(
                     400, code: "invalid_header", parameter: "Mesh-Require",
@@ -117,6 +118,13 @@ package struct RequestConditions: Sendable, Equatable {
         guard variantID != nil else { return }
         if revision == Weights.unknown { revision = nil }
         if dtype == Weights.unknown { dtype = nil }
+    }
+
+    private static func only(_ value: String, after earlier: String?) throws(APIError) -> String {
+        guard let earlier, earlier != value else { return value }
+        throw APIError(
+            400, code: "invalid_header", parameter: "Mesh-Require",
+            "Mesh-Require asks for both \(earlier.prefix(100)) and \(value.prefix(100)): keep one")
     }
 
     /// The conditions of work that must meet these and those of earlier work.

@@ -107,9 +107,6 @@ public enum InferenceRoute: UInt8, CaseIterable, Sendable {
     /// Whether it returns vectors, of which those of two models must never be mixed.
     public var makesVectors: Bool { self == .embeddings || self == .pooling }
 
-    /// Whether a client can ask for vectors as bytes instead of JSON.
-    public var mayRespondWithBytes: Bool { self == .embeddings || self == .pooling }
-
     /// Whether responses on this route contain generated tokens.
     public var generatesText: Bool {
         switch self {

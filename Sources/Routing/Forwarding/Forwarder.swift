@@ -213,7 +213,7 @@ final class Forwarder: Sendable {
             isEventStream: connection.isEventStream, publicName: call.destination.publicName,
             hidesCache: request.hidesCacheEvidence && call.destination.server != nil)
         if request.route == .tasks { request.inFlight.tap.ignoreContent(mayBeJSON: connection.declaresJSON) }
-        if request.route.mayRespondWithBytes { observeDescription(of: connection, request) }
+        if request.route.makesVectors { observeDescription(of: connection, request) }
         let attempt = await relay(
             TimedResponse(source: connection, clock: call.clock, inFlight: request.inFlight, prompt: call.prompt),
             request, site: site, server: call.destination.server, wait: wait, fields: fields)

@@ -93,7 +93,7 @@ private struct GuardedRequest {
 
     /// Whether the server would shorten the prompt.
     ///
-    /// - Throws: if a required check fails, or the server refuses the check in unknown words.
+    /// - Throws: if the server does not answer the check, or refuses it in unknown words.
     func wouldBeCut(timeout: UInt64) async throws(RoutingFailure) -> Bool {
         let route = request.attempt.form.route
         // A token has at least one byte.
@@ -110,9 +110,13 @@ private struct GuardedRequest {
         guard var check else { return false }
         defer { withExtendedLifetime(check.memory) {} }
         if !rules.requiresLengthCheck { check.request.maxResponseBytes = RelayLimits.maxErrorBytes }
-        guard let response = try? await connection(timeout: timeout).send(check.request) else {
-            if rules.requiresLengthCheck { throw unconfirmedLength }
-            return false
+        let response: BufferedHTTPResponse
+        do {
+            response = try await connection(timeout: timeout).send(check.request)
+        } catch {
+            // No refusal is that long.
+            if error.code == .limitExceeded, !rules.requiresLengthCheck { return false }
+            throw unconfirmedLength
         }
         let length = await offLoop(.scanning(response.body.count)) { [rules] in rules.promptLength(by: response) }
         switch length {

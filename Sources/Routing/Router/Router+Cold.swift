@@ -88,7 +88,7 @@ extension Router {
             let (index, seconds): (Int, Double?)
             switch plan {
             case .none:
-                var refusal = wait.addingRefusals(to: noCandidateFailure(routes, request.needs, or: failure))
+                var refusal = wait.addingRefusals(to: failedModelFailure(routes, request) ?? failure)
                 refusal.yieldsToNextStart = request.fallback.nextStart != nil
                 return refusal
             case .wait(let found, let left):
@@ -162,17 +162,16 @@ extension Router {
     }
 
     /// A model that failed while it was awaited is reported with its reason.
-    private func noCandidateFailure(_ routes: ModelRoutes, _ needs: RequestNeeds, or failure: RoutingFailure)
-        -> RoutingFailure
-    {
+    private func failedModelFailure(_ routes: ModelRoutes, _ request: InferenceRequest) -> RoutingFailure? {
         let failed = routes.candidates.first {
-            $0.variant.state == .failed && state.choice.exclusion(of: $0, for: needs, asIfRunning: true) == nil
+            $0.variant.state == .failed && state.choice.exclusion(of: $0, for: request.needs, asIfRunning: true) == nil
         }
-        guard let failed, let reason = failed.variant.stateReason else { return failure }
-        return RoutingFailure(
+        guard let failed, let reason = failed.variant.stateReason else { return nil }
+        let failure = RoutingFailure(
             .noneRunning, status: 503,
             "no site is currently running \(routes.id): it failed at \(failed.node.siteName): \(reason)",
             retryAfterSeconds: Observation.failedRetrySeconds)
+        return namingBoundVariant(in: failure, routes, request)
     }
 
     /// A model may report its context only once it runs, after the request's need was estimated with its whole output limit. Its server then

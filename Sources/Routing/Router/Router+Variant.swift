@@ -9,9 +9,8 @@ extension Router {
     @inline(never)
     func boundVariantFailure(_ routes: ModelRoutes, _ request: InferenceRequest) -> RoutingFailure? {
         guard request.route.makesVectors, let binding = request.needs.variant else { return nil }
-        let others = routes.candidates.filter { !binding.admits($0.weights) }
-        guard !others.isEmpty else { return nil }
         let bound = routes.candidates.indices.filter { binding.admits(routes.candidates[$0].weights) }
+        guard bound.count < routes.candidates.count else { return nil }
         var failure = RoutingFailure(
             .noneRunning, status: 503, "no site offers these weights now",
             retryAfterSeconds: RoutingFailure.noneRunningRetrySeconds.upperBound)
@@ -22,15 +21,26 @@ extension Router {
         }
         // Clients recognize this error by its words.
         guard failure.kind != .contextTooShort else { return failure }
+        return namingBoundVariant(in: failure, routes, request)
+    }
+
+    /// Adds that the request is bound to one of several variants, if it is, and how to use another.
+    func namingBoundVariant(in failure: RoutingFailure, _ routes: ModelRoutes, _ request: InferenceRequest)
+        -> RoutingFailure
+    {
+        guard request.route.makesVectors, let binding = request.needs.variant else { return failure }
+        let others = routes.candidates.filter { !binding.admits($0.weights) }
+        guard !others.isEmpty else { return failure }
         let usable = others.filter { state.choice.permits($0, for: request.needs) }
         let remedy =
             usable.isEmpty
             ? ""
             : ". For a new index, ask for another with Mesh-Require: \(usable.variantList). "
                 + "An operator can move the name: meshnode variant \(routes.id) ID"
-        failure.message =
+        var named = failure
+        named.message =
             "the vectors of \(routes.id) stay with variant \(binding.weights.id), and \(failure.message)\(remedy)"
-        return failure
+        return named
     }
 }
 

@@ -173,6 +173,7 @@ def test_a_bare_carriage_return(mesh: Mesh):
 
 @pytest.mark.parametrize("name, value", [
     *[("Mesh-Require", value) for value in ("", "revision", "revision=", "revisoin=a", "variant=a")],
+    *[("Mesh-Require", value) for value in ("revision=a, revision=b", "dtype=fp8; dtype=bf16")],
     *[("Mesh-Site", value) for value in ("", ",", " , ")], *[("Mesh-Resume", value) for value in ("", "yes")],
     *[("Mesh-Deadline", value) for value in ("", "0", "-1", "nan", "inf", "86401", "1 s")]])
 def test_a_field_of_the_head(mesh: Mesh, name: str, value: str):

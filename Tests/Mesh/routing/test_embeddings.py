@@ -59,7 +59,9 @@ class Handler(JSONHandler):
         elif self.path == "/tokenize":
             self.answer(200, [[{"text": word} for word in text] for text in texts])
         elif body["truncate"] is False and max(map(len, texts)) > CONTEXT_TOKENS:
-            self.answer(422, {"error": f"Input validation error: `inputs` must have less than {CONTEXT_TOKENS} tokens."})
+            self.answer(
+                422, {"error": f"Input validation error: `inputs` must have less than {CONTEXT_TOKENS} tokens."}
+            )
         else:
             self.answer(200, [vector] * len(texts))
 
@@ -89,7 +91,9 @@ def refusal(answer: httpx.Response) -> tuple[int, str]:
 
 def await_states(node: Node, *states: str, name: str = "m") -> None:
     def found() -> list[str]:
-        offers = [offer for model in node.read("/mesh/catalog")["models"] if model["id"] == name for offer in model["sites"]]
+        offers = [
+            offer for model in node.read("/mesh/catalog")["models"] if model["id"] == name for offer in model["sites"]
+        ]
         return sorted(offer["state"] for offer in offers)
 
     wait_for(f"{name} is {states}", lambda: found() == sorted(states), SECONDS)
@@ -115,7 +119,8 @@ def test_nothing_but_an_operator_moves_the_variant_of_a_name(tmp_path, servers):
         # A site's own variant is its first choice, even while that is down.
         first.is_up = False
         await_states(mesh.b, "running", "failed")
-        assert refusal(embed(mesh.b)) == (503, "model_not_running")
+        away = embed(mesh.b)
+        assert refusal(away) == (503, "model_not_running") and f"variant={other}" in away.text
         first.is_up = True
         await_states(mesh.b, "running", "running")
         assert weights(mesh.b) == 1
@@ -124,7 +129,9 @@ def test_nothing_but_an_operator_moves_the_variant_of_a_name(tmp_path, servers):
         first.weights = 3
         mesh.b.reload(models=[first.entry(aliases=["short"], revision="r3")])
         for node in (mesh.b, mesh.c):
-            wait_for("the change is noticed", lambda node=node: "no site offers these weights" in embed(node).text, SECONDS)
+            wait_for(
+                "the change is noticed", lambda node=node: "no site offers these weights" in embed(node).text, SECONDS
+            )
         away = embed(mesh.c).text
         assert f"stay with variant {chosen}" in away and f"variant={other}" in away
         assert weights(mesh.c, "short") is None
@@ -135,7 +142,11 @@ def test_nothing_but_an_operator_moves_the_variant_of_a_name(tmp_path, servers):
         mesh.c.command("variant", "m", other).check_returncode()
         assert weights(mesh.c) == weights(mesh.c, "short") == 2
         assert "their variant" not in json.dumps(mesh.c.read("/mesh/health"))
-        wait_for("the audit entry", lambda: f"from variant {chosen} to {other}" in json.dumps(mesh.c.read("/mesh/audit")), SECONDS)
+        wait_for(
+            "the audit entry",
+            lambda: f"from variant {chosen} to {other}" in json.dumps(mesh.c.read("/mesh/audit")),
+            SECONDS,
+        )
 
 
 def test_replicas_agree_on_the_variant(tmp_path, servers):
@@ -190,11 +201,21 @@ def test_a_vector_is_made_of_the_whole_text(tmp_path, servers):
         for numbers in ([1, 2], [[1, 2], [3]], ["text", [1]]):
             answer = embed(node, input=numbers)
             assert refusal(answer) == (400, "token_input") and "check_embedding_ctx_length=False" in answer.text
-            assert embed(node, input=numbers, native_tokens=True).is_success and "native_tokens" not in server.bodies[-1]
+            assert (
+                embed(node, input=numbers, native_tokens=True).is_success and "native_tokens" not in server.bodies[-1]
+            )
         assert refusal(embed(node, input=[7] * 600, native_tokens=True)) == (400, "context_length_exceeded")
 
-        setup = run("setup", "langchain", "--model", "m", "--node", node.api, token=TOKENS["user"],
-                    environment={"HOME": str(tmp_path)})
+        setup = run(
+            "setup",
+            "langchain",
+            "--model",
+            "m",
+            "--node",
+            node.api,
+            token=TOKENS["user"],
+            environment={"HOME": str(tmp_path)},
+        )
         assert setup.returncode == 0, setup.stderr
         assert "OpenAIEmbeddings(" in setup.stdout and "check_embedding_ctx_length=False" in setup.stdout
 

@@ -25,6 +25,10 @@ def is_refused(answer):
     return answer.status_code == 400 and answer.json()["error"]["code"] == "context_length_exceeded"
 
 
+def hang_up(handler):
+    handler.close_connection = True
+
+
 @LENGTHS
 @pytest.mark.parametrize("path", DIALECTS)
 @pytest.mark.parametrize("stream", [False, True])
@@ -43,6 +47,19 @@ def test_a_prompt_that_fits_has_no_header(pair):
 def test_other_sites_and_batch_work_are_refused(pair, text):
     assert is_refused(pair.ask(CHAT, text))
     assert is_refused(pair.serving.post(CHAT, json=question(CHAT, text, service_tier="flex")))
+
+
+@pytest.mark.parametrize("answer_check", [lambda handler: handler.answer(503, {"error": "server busy"}), hang_up])
+def test_a_prompt_that_may_be_cut_is_not_sent_without_an_answer_to_the_check(tmp_path, answer_check):
+    with lone_node(tmp_path, "ollama") as node:
+        wait_for("an answer", lambda: chat(node.api, TOKENS["user"], NAME, "a", max_tokens=4).is_success, SECONDS)
+        node.server.answer_length_check = answer_check
+        node.server.generated.clear()
+
+        answer = chat(node.api, TOKENS["user"], NAME, LONG, max_tokens=4)
+
+        assert answer.status_code == 502 and "would read the whole text" in answer.text
+        assert node.server.generated == []
 
 
 def test_a_reload_allows_it_for_discovered_models(tmp_path):

@@ -62,6 +62,7 @@ class StandIn(LoopbackServer):
         self.answer_probe: Callable[[Handler, dict], None] = lambda handler, _: handler.refuse(400, "not probed")
         #: What Ollama says of each model.
         self.shown: dict = {"capabilities": ["completion", "tools"]}
+        self.answer_length_check: Callable[[Handler], None] | None = None
         self.overflow_message = "the input length exceeds the context length"
         self.shown_by_model: dict[str, dict] = {}
         self.polls = 0
@@ -182,6 +183,8 @@ class Handler(JSONHandler):
             owner.loads.append(json.loads(raw)["model"].removesuffix(":latest") + ":latest")
             return self.answer(200, {"done_reason": "load"})
         if owner.make == "ollama" and self.path == "/api/chat":
+            if owner.answer_length_check:
+                return owner.answer_length_check(self)
             is_too_long = len(raw.split()) > CONTEXT_TOKENS
             return self.answer(400 if is_too_long else 200, {"error": owner.overflow_message})
         if self.path not in owner.routes:

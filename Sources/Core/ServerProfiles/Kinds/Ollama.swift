@@ -220,6 +220,7 @@ extension Ollama: RequestGuard {
         let message = ErrorBody(status: response.status, body: response.body).message
         let isOverflow = ContextOverflow.isReported(status: response.status, response.body)
         if isOverflow || response.status == 400 && message.satisfies({ $0.contains("context length") }) { return .tooLong }
+        if response.status == 429 || response.status >= 500 { return .unanswered }
         // The request itself will be refused in the same words.
         let lacksCapability = message.satisfies({ $0.contains("does not support") })
         return response.status == 400 && !lacksCapability ? .unknown : .fits
