@@ -73,14 +73,16 @@ FETCHING = MODEL | {"fetchForGuests": True}
 
 @pytest.fixture(scope="module")
 def translating(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Pair]:
-    with Pair(tmp_path_factory.mktemp("fields"), model=FETCHING, server=RecordingServer(has_native_routes=False)) as pair:
+    server = RecordingServer(has_native_routes=False)
+    with Pair(tmp_path_factory.mktemp("fields"), model=FETCHING, server=server) as pair:
         yield pair
 
 
 @pytest.fixture(scope="module")
 def native(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Pair]:
     """Its server has the Messages and Responses APIs itself, and takes any request there."""
-    with Pair(tmp_path_factory.mktemp("fields"), model=FETCHING, server=RecordingServer(has_native_routes=True)) as pair:
+    server = RecordingServer(has_native_routes=True)
+    with Pair(tmp_path_factory.mktemp("fields"), model=FETCHING, server=server) as pair:
         yield pair
 
 

@@ -37,7 +37,8 @@ def test_the_site_that_answered_is_killed_and_the_other_answers(tmp_path: pathli
         with httpx.Client(base_url=address, headers={"Authorization": f"Bearer {token}"}, timeout=SECONDS) as client:
             assert all("simulated" in model["description"] for model in client.get("/v1/models").json()["data"])
             created = create(client, "text\nHello.\n", model="chat-small", choices=["yes", "no"])
-            assert rows_of(result_of(client, created))[1][1:] in (["yes", ""], ["no", ""])
+            _, answer, error = rows_of(result_of(client, created))[1]
+            assert answer in ("yes", "no") and error.startswith("simulated:")
         ask, explain, kill, ask_again = re.findall(r"^# \d\..*\n(.*)$", output.read_text(), re.MULTILINE)
         assert f"X-Mesh-Site: {first}" in paste(ask.replace("curl ", f"curl -H 'Mesh-Site: {first}' ", 1))
         assert other in paste(explain)

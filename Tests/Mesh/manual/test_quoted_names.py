@@ -21,7 +21,7 @@ DEVELOPER_PAGES = ("CONTRIBUTING.md", "README.md", "Benchmarks/README.md", "docs
                    "docs/assess/throughput.md", "docs/assess/load.md", "docs/assess/paper.md",
                    "docs/assess/failures.md")
 #: Other programs' commands, and what test_guides.py checks.
-NOT_CHECKED = re.compile(r"(apt|curl|kubectl|make|openssl|perf|pip|swift|systemctl|meshnode) "
+NOT_CHECKED = re.compile(r"(apt|curl|kubectl|make|openssl|perf|pip|prlimit|swift|systemctl|meshnode) "
                          r"|(docs|deploy|scripts|topology|Benchmarks|Sources|Tests)/")
 #: Quotations that belong to other programs or to an example, and that the sources therefore lack.
 FOREIGN = {

@@ -58,22 +58,38 @@ def sites(tmp_path_factory):
     """The pool of a has the weights 2, 1 and 1, b has 1, and c has 3."""
     with contextlib.ExitStack() as stack:
         embedders = [[Embedder(2), Embedder(1), Embedder(1)], [Embedder(1)], [Embedder(3)]]
-        chats = [llama_cpp("/a/m.Q8_0.gguf", 1100), llama_cpp("/b/other-name.gguf", 1100), llama_cpp("/c/m-q4_0.gguf", 600)]
+        chats = [
+            llama_cpp("/a/m.Q8_0.gguf", 1100),
+            llama_cpp("/b/other-name.gguf", 1100),
+            llama_cpp("/c/m-q4_0.gguf", 600),
+        ]
         models = []
         for pool, chat in zip(embedders, chats, strict=True):
             for server in (*pool, chat):
                 stack.callback(server.close)
-            models.append([fixed_model(pool, 1) | {"capabilities": ["embeddings"]}, fixed_model([chat], 1) | {"id": "chat"}])
+            models.append(
+                [fixed_model(pool, 1) | {"capabilities": ["embeddings"]}, fixed_model([chat], 1) | {"id": "chat"}]
+            )
         sites = stack.enter_context(
-            Federation(tmp_path_factory.mktemp("weights"), None, *models, health={"intervalSeconds": 0.1}))
-        wait_for("all run", lambda: all(
-            offer["state"] == "running" for model in sites.a.read("/mesh/catalog")["models"] for offer in model["sites"]), SECONDS)
+            Federation(tmp_path_factory.mktemp("weights"), None, *models, health={"intervalSeconds": 0.1})
+        )
+        wait_for(
+            "all run",
+            lambda: all(
+                offer["state"] == "running"
+                for model in sites.a.read("/mesh/catalog")["models"]
+                for offer in model["sites"]
+            ),
+            SECONDS,
+        )
         sites.embedders = embedders
         yield sites
 
 
 def embed(node: Node, model: str = "m", require: str | None = None) -> httpx.Response:
-    return node.client.post(EMBEDDINGS, json={"model": model, "input": "a"}, headers={"Mesh-Require": require} if require else {})
+    return node.client.post(
+        EMBEDDINGS, json={"model": model, "input": "a"}, headers={"Mesh-Require": require} if require else {}
+    )
 
 
 def variants(node: Node, model: str) -> dict[str, dict]:
@@ -81,7 +97,9 @@ def variants(node: Node, model: str) -> dict[str, dict]:
 
 
 def findings(node: Node) -> str:
-    return "\n".join(finding["what"] for finding in node.read("/mesh/health")["findings"] if finding["name"] == "weights")
+    return "\n".join(
+        finding["what"] for finding in node.read("/mesh/health")["findings"] if finding["name"] == "weights"
+    )
 
 
 def test_vectors_tell_weights_apart_and_never_mix(sites):
@@ -118,8 +136,11 @@ def test_the_serving_node_checks_again_after_a_wait(sites):
         threads.submit(embed, sites.b, "m@b")
         wait_for("its slot is taken", lambda: len(server.generated) > before, SECONDS)
         queued = threads.submit(embed, sites.a, "m@b")
-        wait_for("a request waits", lambda: any(
-            model["waiting"] for site in sites.b.read("/mesh/load")["sites"] for model in site["models"]), SECONDS)
+        wait_for(
+            "a request waits",
+            lambda: any(model["waiting"] for site in sites.b.read("/mesh/load")["sites"] for model in site["models"]),
+            SECONDS,
+        )
         server.load(4)
         wait_for("b has other weights", lambda: "b" in variants(sites.b, "m"), SECONDS)
         server.has_room.set()
@@ -131,7 +152,10 @@ def test_the_serving_node_checks_again_after_a_wait(sites):
 def test_a_pool_changes_over_with_its_last_server(sites):
     def answering() -> set[int]:
         with ThreadPoolExecutor(4) as threads:
-            return {answer.json()["weights"] for answer in threads.map(embed, [sites.a] * 12, ["m@a"] * 12, ["variant=any"] * 12)}
+            return {
+                answer.json()["weights"]
+                for answer in threads.map(embed, [sites.a] * 12, ["m@a"] * 12, ["variant=any"] * 12)
+            }
 
     _, second, third = sites.embedders[0]
     second.load(2)
@@ -154,8 +178,15 @@ def test_real_weights_with_the_same_metadata_are_told_apart(tmp_path):
             weights.seek(-10_000_000, os.SEEK_END)
             weights.write(bytes(2_000_000))
         other = stack.enter_context(contextlib.closing(RealServers("--embeddings", "--model", changed, count=1)))
-        models = [[{"id": "m", "backend": {"kind": "openai", "url": f"http://127.0.0.1:{port}/v1", "upstreamModel": REAL_MODEL}}]
-                  for port in originals.ports + other.ports]
+        models = [
+            [
+                {
+                    "id": "m",
+                    "backend": {"kind": "openai", "url": f"http://127.0.0.1:{port}/v1", "upstreamModel": REAL_MODEL},
+                }
+            ]
+            for port in originals.ports + other.ports
+        ]
         sites = stack.enter_context(Federation(tmp_path, None, *models))
         wait_for("they are compared", lambda: set(variants(sites.a, "m")) == {"ab", "c"} and findings(sites.a), SECONDS)
         assert {variant["dtype"] for variant in variants(sites.a, "m").values()} == {"Q4_1"}

@@ -71,10 +71,14 @@ def refusal(answer: httpx.Response, status: int = 400) -> str:
 
 def failure_in_batch(pair: Pair, body: dict, headers: dict | None = None) -> str:
     line = json.dumps({"custom_id": "a", "method": "POST", "url": CHAT, "body": body})
-    file = pair.entry.post("/v1/files", data={"purpose": "batch"}, files={"file": ("a.jsonl", line)}, headers=headers).json()
+    file = pair.entry.post(
+        "/v1/files", data={"purpose": "batch"}, files={"file": ("a.jsonl", line)}, headers=headers
+    ).json()
     order = {"input_file_id": file["id"], "endpoint": CHAT, "completion_window": "24h"}
     path = f"/v1/batches/{pair.entry.post('/v1/batches', json=order, headers=headers).json()['id']}"
-    wait_for("it ends", lambda: pair.entry.get(path, headers=headers).json()["status"] in ("completed", "failed"), SECONDS)
+    wait_for(
+        "it ends", lambda: pair.entry.get(path, headers=headers).json()["status"] in ("completed", "failed"), SECONDS
+    )
     batch = pair.entry.get(path, headers=headers).json()
     if batch["error_file_id"] is None:
         return json.dumps(batch["errors"])
@@ -83,8 +87,12 @@ def failure_in_batch(pair: Pair, body: dict, headers: dict | None = None) -> str
 
 def test_a_misspelt_header_is_refused_with_the_right_spelling(pair: Pair):
     with nothing_runs(pair):
-        for name, meant in [("X-Mesh-Data-Class", "Mesh-Data-Class"), ("mesh_data_class", "Mesh-Data-Class"),
-                            ("X-Mesh-Site", "Mesh-Site"), ("Mesh-Sites", "Mesh-Site")]:
+        for name, meant in [
+            ("X-Mesh-Data-Class", "Mesh-Data-Class"),
+            ("mesh_data_class", "Mesh-Data-Class"),
+            ("X-Mesh-Site", "Mesh-Site"),
+            ("Mesh-Sites", "Mesh-Site"),
+        ]:
             for path in (CHAT, MESSAGES, "/v1/files", "/v1/batches", "/v1/messages/batches"):
                 answer = pair.entry.post(path, json=question(CHAT), headers={name: "entry"})
                 assert f"did you mean {meant}?" in refusal(answer)
