@@ -25,14 +25,14 @@ ANSWERS = 100
 
 
 @contextlib.contextmanager
-def litellm(tmp_path: pathlib.Path, stub: Stub) -> Iterator[str]:
-    """Yields its URL. Its key is in the file `key`."""
+def litellm(tmp_path: pathlib.Path, stub: Stub, other_stub: Stub | None = None) -> Iterator[str]:
+    """Yields its URL. Its key is in the file `key`. `other_stub` serves its second model."""
     port, configuration, key_file = free_port(), tmp_path / "litellm.yaml", tmp_path / "key"
     url = f"http://127.0.0.1:{port}"
-    deployment = {"model": f"openai/{CHAT_MODEL}", "api_base": f"http://127.0.0.1:{stub.port}/v1",
-                  "api_key": "made-up"}
-    configuration.write_text(json.dumps({"general_settings": {"master_key": KEY}, "model_list": [
-        {"model_name": name, "litellm_params": deployment} for name in (UPSTREAM_MODEL, "not-offered")]}))
+    deployments = [{"model_name": name, "litellm_params": {
+        "model": f"openai/{CHAT_MODEL}", "api_base": f"http://127.0.0.1:{server.port}/v1", "api_key": "made-up"}}
+        for name, server in {UPSTREAM_MODEL: stub, "not-offered": other_stub or stub}.items()]
+    configuration.write_text(json.dumps({"general_settings": {"master_key": KEY}, "model_list": deployments}))
     key_file.touch(0o600)
     key_file.write_text(KEY)
     command = [INSTALLED / "litellm/bin/litellm", "--config", configuration, "--host", "127.0.0.1", "--port", port]
@@ -58,6 +58,21 @@ def test_an_idle_node_causes_no_completion(start: Callable, tmp_path: pathlib.Pa
         answer = mesh.infer(CHAT, request(CHAT))
         assert answer.status_code == 200 and len(stub.requests) == 1
         assert mesh.record(answer)["variant"]["engine"]["value"] == "LiteLLM"
+
+
+@pytest.mark.further
+def test_a_request_cannot_fall_back_to_a_model_that_is_not_offered(tmp_path: pathlib.Path):
+    with (contextlib.closing(Stub(stub_status=400)) as refusing, contextlib.closing(Stub()) as other,
+          litellm(tmp_path, refusing, other) as url, lone_node(tmp_path, models=[], health={}) as node):
+        backend = {"kind": "openai", "url": f"{url}/v1", "keyFile": str(tmp_path / "key")}
+        node.configure(models=[{"id": UPSTREAM_MODEL, "backend": backend}])
+        wait_for("the model", lambda: node.chat(TOKENS["user"], UPSTREAM_MODEL).status_code == 400, SECONDS)
+
+        fallbacks = {"fallbacks": [{UPSTREAM_MODEL: ["not-offered"]}]}
+        for fields in (fallbacks, {"router_settings_override": fallbacks}):
+            body = {"model": UPSTREAM_MODEL, "messages": [{"role": "user", "content": "Hello."}], **fields}
+            assert node.call(TOKENS["user"], CHAT, json=body).status_code == 400
+        assert other.requests == []
 
 
 @pytest.mark.further

@@ -52,6 +52,11 @@ public enum ServerFields {
         (.removed, ["n_cache_reuse"]),
         // Names that all users of a server share.
         (.removed, ["rid", "request_id", "session_id", "bootstrap_port", "bootstrap_room"]),
+        // When the model fails, LiteLLM and OpenRouter would ask another, which the site may not offer.
+        (
+            .removed,
+            ["fallbacks", "context_window_fallbacks", "content_policy_fallbacks", "router_settings_override", "models"]
+        ),
         // A statement for the node.
         (.removed, ["native_tokens"]),
         // How the model is loaded, and whether the server profiles itself.

@@ -24,6 +24,7 @@ private func form(_ parts: (name: String, value: String)...) -> String {
     @Test(arguments: [
         #"{"priority":-5,"model":"m"}"#, #"{"model":"m","priority":0}"#,
         #"{"rid":"a","id_slot":1,"model":"m","options":{}}"#,
+        #"{"model":"m","models":["n"],"fallbacks":[{"m":["n"]}],"router_settings_override":{"fallbacks":["n"]}}"#,
         #"{"priority":1,"priority":2,"model":"m","priority":3,"priority":4}"#, #"{"model":"m","pri\u006frity":1}"#,
         #"{"Keep_Alive":-1,"model":"m"}"#, "{\"model\":\"m\",\"\u{212A}eep_alive\":0}",
         #"{"rid":1 , "model":"m" , "rid":2}"#,
