@@ -21,7 +21,7 @@ HEALTH = {"intervalSeconds": 0.1}
 
 
 class Embedder(LoopbackServer):
-    """Text Embeddings Inference, which cuts long texts at OpenAI's route. A vector begins with the number of its weights."""
+    """Text Embeddings Inference, whose OpenAI route cuts long texts. A vector begins with its weights' number."""
 
     def __init__(self, weights: int):
         self.weights = weights
