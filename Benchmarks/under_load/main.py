@@ -12,6 +12,7 @@ import itertools
 import json
 import pathlib
 import resource
+import sys
 import tempfile
 import time
 
@@ -22,6 +23,7 @@ from testkit.inference.stepping_server import SteppingServer
 from testkit.processes import release_ports
 from testkit.rigs.harness import PROGRAM
 
+from . import aims
 from .routers import ROUTERS, ROUTERS_WITH_BATCHES, Setup
 from .works import DEFAULT_SERVERS, WORKS, Figures, Run, Work
 
@@ -31,11 +33,13 @@ LAG_INTERVAL_SECONDS = 0.05
 def parse_options() -> argparse.Namespace:
     parser = argparse.ArgumentParser(prog="scripts/bench load", description=__doc__)
     parser.add_argument("--program", type=existing_file, default=PROGRAM, help="measure this one instead of a build")
+    parser.add_argument("--old-program", type=existing_file, help="also measure four sites of this one, as `old`")
     parser.add_argument("--router", nargs="+", choices=ROUTERS, default=list(ROUTERS))
     parser.add_argument("--work", nargs="+", choices=WORKS, default=list(WORKS))
     parser.add_argument("--servers", type=positive_integer, default=DEFAULT_SERVERS, help="the load grows with them")
     parser.add_argument("--seed", nargs="+", type=int, default=[0], help="each picks texts, lengths and pauses")
     parser.add_argument("--jobs", type=positive_integer, default=1, help="measurements at a time")
+    parser.add_argument("--load", type=existing_file, help="only hold the lines of an earlier run against the aims")
     return parser.parse_args()
 
 
@@ -49,12 +53,13 @@ async def record_lags(lags: list[float]) -> None:
 
 async def perform(options: argparse.Namespace, work: str, router: str, seed: int, folder: pathlib.Path) -> Figures:
     details = WORKS[work]
+    program, router = (options.old_program, "sites") if router == "old" else (options.program, router)
     servers = [SteppingServer(details.hardware) for _ in range(options.servers)]
     with contextlib.ExitStack() as stack:
         stack.callback(release_ports)
         for server in servers:
             stack.callback((await server.start()).close)
-        setup = Setup(options.program, [server.port for server in servers], details.limits, folder, stack,
+        setup = Setup(program, [server.port for server in servers], details.limits, folder, stack,
                       details.model, details.entries)
         ports = await asyncio.to_thread(ROUTERS[router], setup)
         await asyncio.sleep(SETTLE_SECONDS)
@@ -83,7 +88,7 @@ def applies(work: Work, router: str) -> bool:
     """One pool has one node, and only nodes have a model's settings."""
     if router == "pool":
         return work.entries == 1
-    return router == "sites" or not work.model
+    return router in ("sites", "old") or not work.model
 
 
 def raise_file_limit() -> None:
@@ -93,12 +98,19 @@ def raise_file_limit() -> None:
 
 def main() -> None:
     options = parse_options()
+    if options.load:
+        print(aims.table([json.loads(line) for line in options.load.read_text().splitlines()]), end="")
+        return
     raise_file_limit()
-    combinations = itertools.product(options.work, options.router, options.seed)
-    cases = [(work, router, seed) for work, router, seed in combinations if applies(WORKS[work], router)]
+    routers = [*options.router, "old"] if options.old_program else options.router
+    combinations = itertools.product(options.work, options.seed, routers)
+    cases = [(work, router, seed) for work, seed, router in combinations if applies(WORKS[work], router)]
+    results = []
     with concurrent.futures.ProcessPoolExecutor(options.jobs) as processes:
         for figures in processes.map(functools.partial(measure, options), cases):
             print(json.dumps(figures), flush=True)
+            results.append(figures)
+    print(aims.table(results), end="", file=sys.stderr)
 
 
 if __name__ == "__main__":

@@ -223,12 +223,12 @@ HEAVY_AGENTS = Agents(count=200, turns=1000, instruction_tokens=5000, task_token
                       pause_seconds=0.5)
 
 
-async def heavy(run: Run) -> Figures:
+async def heavy(run: Run, stretch: float = 1) -> Figures:
     run.spawn(HEAVY_AGENTS.perform(run))
-    await questions(run, 4, 80)
-    await run.until(88)
+    await questions(run, 4, 80 * stretch)
+    await run.until(88 * stretch)
     turns = sum(answer.ended_at is not None for answer in run.answers["agents"])
-    return {"chat": summary(run.asked_after("chat", 40)), "turns": turns}
+    return {"chat": summary(run.asked_after("chat", 40 * stretch)), "turns": turns}
 
 
 async def overload(run: Run) -> Figures:
@@ -270,6 +270,7 @@ WORKS = {
     "rows": Work(rows),
     "batch": Work(batch),
     "heavy": Work(heavy),
+    "heavy-long": Work(functools.partial(heavy, stretch=2.5)),
     "overload": Work(overload, limits={"queueSeconds": 3}),
     "burst": Work(burst),
     "agents": Work(ONE_USERS_AGENTS.perform),

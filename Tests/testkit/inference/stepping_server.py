@@ -7,7 +7,7 @@ import json
 import re
 
 from testkit.inference.caching_server import CHAT, DEFAULT_OUTPUT_TOKENS, MODEL, PAGES, WORD, prompt_text
-from testkit.inference.stepping_engine import Engine, Hardware, Sequence
+from testkit.inference.stepping_engine import BLOCK_TOKENS, Engine, Hardware, Sequence
 from testkit.stand_ins.servers import encode_event, is_probe
 
 LISTEN_BACKLOG = 4096
@@ -19,6 +19,7 @@ class SteppingServer:
 
     def __init__(self, hardware: Hardware = Hardware()):
         self.engine = Engine(hardware)
+        self.memory_blocks = hardware.memory_tokens // BLOCK_TOKENS
         #: The answers that were not streamed.
         self.whole_answers = 0
         self.port = 0
@@ -33,7 +34,9 @@ class SteppingServer:
         engine = self.engine
         values = {"num_requests_running": len(engine.running), "num_requests_waiting": engine.reported_waiting,
                   "kv_cache_usage_perc": engine.memory.used_share, "generation_tokens_total": engine.written_tokens}
-        return "".join(f'vllm:{name}{{engine="0",model_name="{MODEL}"}} {value}\n' for name, value in values.items())
+        lines = [f'vllm:{name}{{engine="0",model_name="{MODEL}"}} {value}\n' for name, value in values.items()]
+        memory = f'block_size="{BLOCK_TOKENS}",engine="0",num_gpu_blocks="{self.memory_blocks}"'
+        return "".join(lines) + f"vllm:cache_config_info{{{memory}}} 1.0\n"
 
 
 def completion(sequence: Sequence, is_event: bool) -> dict:
