@@ -108,9 +108,9 @@ struct FirstByteTimer: Sendable {
         guard request.attempt.model == nil, now < request.deadline, let peer = target(of: request), peer.state == .running
         else { return nil }
         // A request with a slot waits there too while the servers have enough to read. Other answers show that they work.
-        let isAnswering = now < peer.load.answeredAt &+ QueueTime.behindOthers
+        let isAnswering = now < peer.load.answeredAt &+ QueueTime.brief
         let mayBeQueued = !request.attempt.isAdmitted && (request.inFlight.isQueued || isAnswering)
-        let isPlausible = request.patience == .deadline || now < wait.startedAt &+ QueueTime.behindOwn
+        let isPlausible = request.patience == .deadline || now < wait.startedAt &+ QueueTime.ordinary
         if mayBeQueued, isPlausible, peer.load.sample().waiting > 0 { request.attempt.queuedUntil = now }
         guard let queuedUntil = request.attempt.queuedUntil else { return nil }
         let allowance = min(wait.patientDeadline - min(wait.startedAt, wait.patientDeadline), request.deadline - queuedUntil)

@@ -61,8 +61,7 @@ public final class LocalRunner: Sendable {
         }
         let isGuest = model.gate.putsOwnersFirst && request.inFlight.peer.map { $0.siteName != state.me.siteName } ?? false
         request.entrant = Entrant(
-            user: AdmissionRequest.key(request.user), isGuest: isGuest,
-            promptTokens: request.route.generatesText ? request.needs.promptTokens : 0)
+            isGuest: isGuest, promptTokens: request.route.generatesText ? request.needs.promptTokens : 0)
         return !request.needsSlot || model.gate.tryEnter(request.priority, rejectWhenFull: !queues, as: request.entrant)
     }
 
@@ -351,7 +350,7 @@ extension InferenceRequest {
     /// - Parameter entry: the entry site.
     fileprivate func admission(at entry: String, weights: QueueWeights) -> AdmissionRequest {
         var admission = AdmissionRequest(
-            priority: priority, entry: AdmissionRequest.key(entry), user: entrant.user,
+            priority: priority, entry: AdmissionRequest.key(entry), user: AdmissionRequest.key(user),
             tokens: needs.promptTokens + needs.answerTokens, deadline: deadline)
         admission.isGuest = entrant.isGuest
         admission.promptTokens = entrant.promptTokens

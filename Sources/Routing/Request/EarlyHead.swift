@@ -39,7 +39,7 @@ final class EarlyHead {
     func didQueue() {
         guard ticker == nil, !sink.isHeadCommitted else { return }
         isQueued = true
-        ticker = Ticker(loop: loop, every: QueueTime.behindOthers + interval) { [unowned self] in !send() }
+        ticker = Ticker(loop: loop, every: QueueTime.brief + interval) { [unowned self] in !send() }
     }
 
     /// Call this when another node will give the request a slot or refuse it at once. With its slot, it may still wait for a server there.
@@ -59,10 +59,10 @@ final class EarlyHead {
         ticker = Ticker(loop: loop, every: delay) { [unowned self] in mayBeRefusedYet || !send() }
     }
 
-    /// Whether the request may wait in the queue of another node, and has not reached that queue's usual limit.
+    /// Whether the request may wait in the queue of another node, and its head can still be held back.
     private var mayBeRefusedYet: Bool {
         guard let peerLoad, peerLoad.sample().waiting > 0 else { return false }
-        return loop.now < slotAt &+ QueueTime.behindOthers &+ Self.graceNanoseconds
+        return loop.now < slotAt &+ QueueTime.brief &+ Self.graceNanoseconds
     }
 
     func attemptEnded() { ticker = nil }

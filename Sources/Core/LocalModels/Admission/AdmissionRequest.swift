@@ -14,15 +14,12 @@ public enum Priority: String, Sendable, CaseIterable {
 
 /// What a gate remembers of a request while it has a slot.
 public struct Entrant: Sendable {
-    /// The user, hashed with `AdmissionRequest.key`.
-    public var user: UInt64
     /// Whether it gives way to the site's own users.
     public var isGuest: Bool
     /// The tokens that a server reads before it answers; 0 if the request generates no text.
     public var promptTokens: Int
 
-    public init(user: UInt64 = 0, isGuest: Bool = false, promptTokens: Int = 0) {
-        self.user = user
+    public init(isGuest: Bool = false, promptTokens: Int = 0) {
         self.isGuest = isGuest
         self.promptTokens = promptTokens
     }
@@ -50,7 +47,7 @@ public struct AdmissionRequest: Sendable {
     /// As in `Entrant`.
     public var promptTokens = 0
 
-    var entrant: Entrant { Entrant(user: user, isGuest: isGuest, promptTokens: promptTokens) }
+    var entrant: Entrant { Entrant(isGuest: isGuest, promptTokens: promptTokens) }
 
     public init(
         priority: Priority = .interactive, entry: UInt64 = 0, user: UInt64 = 0, tokens: Int = 0, deadline: UInt64 = .max

@@ -104,11 +104,6 @@ struct FairQueue<Element> {
         case .batch: interactive.count + batch.ahead(of: request)
         }
     }
-
-    /// How many of those are the same user's.
-    func ownAhead(of request: AdmissionRequest) -> Int {
-        interactive.count(ofUser: request) + (request.priority == .batch ? batch.count(ofUser: request) : 0)
-    }
 }
 
 /// The queued requests of one priority, served round robin across entry sites, within a site across projects, and within those across users.
@@ -216,11 +211,6 @@ struct RoundRobinQueue<Element> {
         else { return false }
         _ = take(ticket.index)
         return true
-    }
-
-    /// The queued requests of a request's user.
-    func count(ofUser request: AdmissionRequest) -> Int {
-        sites.flow(of: request.entry)?.members.flow(of: request.project)?.members.flow(of: request.user)?.count ?? 0
     }
 
     /// Makes room for a request, which counts as queued already.

@@ -31,7 +31,6 @@ struct GateState {
     /// Whether a request has found no free slot since `takeDemand`.
     var wasFull = false
     var running = 0
-    private var runningByUser = UserCounts()
     /// Whether all requests are rejected.
     var isClosed = false
     /// Number of queued interactive requests, and since when there has been at least one.
@@ -122,7 +121,6 @@ struct GateState {
 
     mutating func occupy(_ entrant: Entrant, now: UInt64) {
         running += 1
-        runningByUser.add(entrant.user)
         if entrant.isGuest { runningGuests += 1 }
         pace.promise(tokens: entrant.promptTokens, now: now)
     }
@@ -131,7 +129,6 @@ struct GateState {
         running -= 1
         precondition(running >= 0, "a slot was released twice")
         if entrant.isGuest { runningGuests -= 1 }
-        runningByUser.remove(entrant.user)
     }
 
     /// Gives free slots to the queued requests that a server can begin.
@@ -191,9 +188,7 @@ struct GateState {
     ///
     /// - Parameter written: the site's own limit on the time in its queue.
     func waitLimit(of request: AdmissionRequest, written: UInt64?, now: UInt64) -> UInt64 {
-        let ownQueued = request.isGuest ? guestQueue.ownAhead(of: request) : queue.ownAhead(of: request)
-        let own = ownQueued + runningByUser[request.user]
-        var time = written ?? QueueTime.limit(for: request.patience, before: running + ahead(of: request), own: own)
+        var time = written ?? QueueTime.limit(for: request.patience)
         if request.priority == .batch, !request.waitsForSlot { time = min(time, QueueTime.ofRowWithSlot) }
         return min(now + min(time, .max - now), request.deadline)
     }

@@ -8,10 +8,10 @@ import Testing
     private static let second: UInt64 = 1_000_000_000
     private static let now = 1000 * second
 
-    private func makeState(slots: Int, runningFor users: [UInt64] = [], pacers: Int = 0) -> GateState {
+    private func makeState(slots: Int, running: Int = 0, pacers: Int = 0) -> GateState {
         var state = GateState(cap: slots, isCapAssumed: false, isMeasured: false, queue: .init(capacity: 1000))
         state.pace.pacers = (0..<pacers).map { _ in Pacer(work: WorkTracker(), batchShare: 0.125) }
-        for user in users { state.occupy(Entrant(user: user), now: Self.now) }
+        for _ in 0..<running { state.occupy(Entrant(), now: Self.now) }
         return state
     }
 
@@ -23,37 +23,18 @@ import Testing
         (state.waitLimit(of: request, written: written, now: Self.now) - Self.now) / Self.second
     }
 
-    @Test func onlyAWaitBehindOwnRequestsIsLong() {
-        var state = makeState(slots: 2, runningFor: [1, 1])
-        #expect(waitSeconds(of: AdmissionRequest(user: 1), state) == 600)
-        #expect(waitSeconds(of: AdmissionRequest(user: 2), state) == 30)
-        // Two bursts take turns.
-        for number in 0..<200 { add(AdmissionRequest(user: UInt64(1 + number % 2)), to: &state) }
-        #expect(waitSeconds(of: AdmissionRequest(user: 2), state) == 600)
-        // With ten, most of each one's wait is the others' work.
-        for number in 0..<800 { add(AdmissionRequest(user: UInt64(3 + number % 8)), to: &state) }
-        #expect(waitSeconds(of: AdmissionRequest(user: 2), state) == 30)
-    }
-
-    @Test func requestsThatHaveEndedDoNotCountAsOwn() {
-        var state = makeState(slots: 1, runningFor: [1])
-        state.vacate(Entrant(user: 1))
-        state.occupy(Entrant(user: 2), now: Self.now)
-        #expect(waitSeconds(of: AdmissionRequest(user: 1), state) == 30)
-    }
-
-    @Test func aUsersRequestsAreCountedInAnyOrder() {
-        var counts = UserCounts()
-        for user: UInt64 in [1, 2, 2] { counts.add(user) }
-        counts.remove(1)
-        counts.add(2)
-        #expect([counts[1], counts[2]] == [0, 3])
-        for _ in 0..<3 { counts.remove(2) }
-        #expect(counts[2] == 0)
+    @Test func aRequestWaitsTenMinutesBehindAnyUsers() {
+        var state = makeState(slots: 2, running: 2)
+        var request = AdmissionRequest(user: 100)
+        #expect(waitSeconds(of: request, state) == 600)
+        for number in 0..<700 { add(AdmissionRequest(user: UInt64(number % 41)), to: &state) }
+        #expect(waitSeconds(of: request, state) == 600)
+        request.patience = .brief
+        #expect(waitSeconds(of: request, state) == 30)
     }
 
     @Test func aDeadlineLengthensAWaitButNotBeyondAWrittenLimit() {
-        let state = makeState(slots: 1, runningFor: [1])
+        let state = makeState(slots: 1, running: 1)
         var request = AdmissionRequest(user: 2, deadline: Self.now + 3000 * Self.second)
         request.patience = .deadline
         #expect(waitSeconds(of: request, state) == 3000)
@@ -71,7 +52,7 @@ import Testing
     }
 
     @Test func aWaitHasItsCause() {
-        var state = makeState(slots: 2, runningFor: [1], pacers: 1)
+        var state = makeState(slots: 2, running: 1, pacers: 1)
         #expect(state.waitCause == nil)
         add(AdmissionRequest(priority: .batch), to: &state)
         #expect(state.waitCause == .batch)
@@ -82,7 +63,7 @@ import Testing
     }
 
     @Test func rowsThatWaitForTheirShareHoldUpNoGuestsChat() throws {
-        var state = makeState(slots: 100, runningFor: [1], pacers: 1)
+        var state = makeState(slots: 100, running: 1, pacers: 1)
         let pacer = try #require(state.pace.pacers.first)
         _ = PacedRequest(ServerPace.Request(tokens: 10, isStream: false), at: pacer, now: Self.now)
         _ = PacedRequest(ServerPace.Request(tokens: 3000, isStream: false, isRow: true), at: pacer, now: Self.now)
@@ -91,6 +72,6 @@ import Testing
         guest.isGuest = true
         add(guest, to: &state)
         let admitted = state.admitQueued(now: Self.now)
-        #expect(admitted.map(\.entrant.user) == [2])
+        #expect(admitted.map(\.entrant.isGuest) == [true])
     }
 }
