@@ -61,8 +61,7 @@ extension HTTPClientConnection: ResponseSource {
                 sender == .otherSite && !HeaderForwarding.isReturnedToClient(name) || equalsFolded(name, "cache-control")
                     // This node sets its own CORS policy.
                     || beginsFolded(name, "access-control-")
-                    // Prices, times and cache keys, which tell what a server had cached.
-                    || beginsFolded(name, "x-litellm-")
+                    || CacheEvidence.isHeader(name)
                     || equalsFolded(name, "x-accel-buffering") || Self.isRateLimitHeader(name)
                     || head.isHopByHop(field, in: bytes)
             {
@@ -78,11 +77,7 @@ extension HTTPClientConnection: ResponseSource {
 
     /// Whether a header reports the site's upstream rate limit, which users would mistake for their own quota.
     private static func isRateLimitHeader(_ name: UnsafeRawBufferPointer) -> Bool {
-        func begins(_ word: StaticString) -> Bool {
-            name.count > word.utf8CodeUnitCount
-                && equalsFolded(UnsafeRawBufferPointer(rebasing: name.prefix(word.utf8CodeUnitCount)), word)
-        }
-        return begins("x-ratelimit-") || begins("anthropic-ratelimit-")
+        beginsFolded(name, "x-ratelimit-") || beginsFolded(name, "anthropic-ratelimit-")
     }
 }
 

@@ -27,6 +27,10 @@ public enum CacheEvidence {
         }
     }
 
+    /// Whether a header is. LiteLLM's have prices, times and cache keys.
+    @inline(__always)
+    public static func isHeader(_ name: UnsafeRawBufferPointer) -> Bool { beginsFolded(name, "x-litellm-") }
+
     /// Whether a member of `usage` is. Services have many names for these counts, and for the price and the times that follow from them.
     public static func isUsageMember(_ name: String) -> Bool {
         ["cach", "cost", "time", "duration", "latency", "per_s"].contains { name.utf8.firstRange(of: $0.utf8) != nil }
