@@ -181,6 +181,7 @@ public final class LocalRunner: Sendable {
         _ model: LocalModel, _ slot: consuming Slot, _ request: InferenceRequest, queues: Bool,
         fields: (any ResponseSink) -> Void
     ) async -> Attempt {
+        if let binding = request.needs.variant, let refusal = refusal(of: binding, by: model) { return .failed(refusal) }
         switch model.backend {
         case .server(let server):
             request.inFlight.holdSlot(slot)

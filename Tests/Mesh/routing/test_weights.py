@@ -111,7 +111,8 @@ def test_vectors_tell_weights_apart_and_never_mix(sites):
     assert embed(sites.a, require=f"variant={listed['c']['id']}").json()["weights"] == 3
     assert embed(sites.a, require="variant=0123456789ab").status_code == 400
     assert "m at a/n1 leaves out 1 of its servers" in findings(sites.a)
-    assert f"{sites.embedders[0][0].port}" in next(line for line in sites.a.log.splitlines() if "other weights" in line)
+    (left_out,) = (line for line in sites.a.log.splitlines() if "other weights" in line)
+    assert f"{sites.embedders[0][0].port}" in left_out
     assert f"variant {listed['c']['id']} at c/n1" in findings(sites.a)
 
 

@@ -58,15 +58,17 @@ extension ServerPool {
 }
 
 extension ServerPool.State {
-    /// - Returns: the open members that have other weights now, and did not before.
+    /// - Returns: the open members that have other weights now, and were not returned before. None until the choice is settled.
     @discardableResult
     mutating func chooseWeights() -> [ServerPool.Member] {
         let open = members.filter(\.isOpen)
+        let wasSettled = weights.isSettled
         weights.choose(among: open.compactMap(\.lastWeights), areAllPolled: !open.contains { $0.state == .unknown })
         var leftOut: [ServerPool.Member] = []
         for (index, member) in members.enumerated() {
             let differs = member.isOpen && member.lastWeights.map { !weights.admits($0.weights) } == true
-            if differs, !member.hasOtherWeights { leftOut.append(member) }
+            let isKnown = wasSettled && member.hasOtherWeights
+            if differs, weights.isSettled, !isKnown { leftOut.append(member) }
             members[index].hasOtherWeights = differs
             members[index].awaitsOthers = !weights.isSettled && member.observation.evidence.vector != nil
         }
