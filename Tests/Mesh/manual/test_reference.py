@@ -89,7 +89,7 @@ def test_help_says_where_the_manual_is(tmp_path: pathlib.Path, folder: str):
 
 #: What a command needs before it calls the node.
 ARGUMENTS = {
-    "route": "m", "why": "req_0", "pin": "m", "stop": "m", "probe": "m",
+    "route": "m", "why": "req_0", "pin": "m", "stop": "m", "probe": "m", "variant": "m 0a1b2c3d4e5f",
     "jobs log": "1", "jobs cancel": "1", "jobs attach": "m",
     "block": "user bob --reason test", "unblock": "user bob", "isolate": "--reason test", "purge": "--user bob",
     "users add": "ann", "users link": "ann", "users remove": "ann", "keys extend": "ann",

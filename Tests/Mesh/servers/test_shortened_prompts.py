@@ -52,11 +52,11 @@ def test_other_sites_and_batch_work_are_refused(pair, text):
 @pytest.mark.parametrize("answer_check", [lambda handler: handler.answer(503, {"error": "server busy"}), hang_up])
 def test_a_prompt_that_may_be_cut_is_not_sent_without_an_answer_to_the_check(tmp_path, answer_check):
     with lone_node(tmp_path, "ollama") as node:
-        wait_for("an answer", lambda: chat(node.api, TOKENS["user"], NAME, "a", max_tokens=4).is_success, SECONDS)
+        wait_for("an answer", lambda: chat(node.api, TOKENS["user"], "m", "a", max_tokens=4).is_success, SECONDS)
         node.server.answer_length_check = answer_check
         node.server.generated.clear()
 
-        answer = chat(node.api, TOKENS["user"], NAME, LONG, max_tokens=4)
+        answer = chat(node.api, TOKENS["user"], "m", LONG, max_tokens=4)
 
         assert answer.status_code == 502 and "would read the whole text" in answer.text
         assert node.server.generated == []
