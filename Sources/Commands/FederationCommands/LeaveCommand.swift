@@ -113,18 +113,17 @@ package struct LeaveCommand {
                     "there is nothing to leave: this node has joined no federation, and is alone in its own, \(node.federation)"
             )
         }
-        let notice = DepartureNotice(pendingFor: node)
         let restart = NodeRestart(of: node, path: path, invocation)
+        let needsRestart = restart.effect == .needsRestart
+        if !needsRestart { FederationChange.discardFormerKey(node) }
+        let notice = DepartureNotice(pendingFor: node)
         var problem: String?
-        if restart.effect != .needsRestart {
-            FederationChange.discardFormerKey(node)
-            if let notice { problem = try Self.deliver(notice, from: node) }
-        } else if notice != nil {
-            problem = "the node does so when it restarts"
+        if let notice {
+            problem = needsRestart ? "the node does so when it restarts" : try Self.deliver(notice, from: node)
         }
         let report = Report(
             left: former, federation: node.federation, site: node.site, node: node.node,
-            needsRestart: restart.effect == .needsRestart, toRevoke: problem == nil ? nil : notice?.member)
+            needsRestart: needsRestart, toRevoke: problem == nil ? nil : notice?.member)
         Output.write(
             invocation.flag(.json) ? try encode(report) : text(report, changes: changes, problem: problem) + restart.text)
     }

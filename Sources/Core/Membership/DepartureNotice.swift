@@ -40,7 +40,10 @@ package struct DepartureNotice: Codable, Sendable {
     private let node: String
     /// The start of the node's certificate, in seconds since 1970.
     private let notBefore: Int64
-    private let token: String
+    private var token: String
+    /// Where the node keeps its identity until it restarts. Absent from 0.5.
+    private let certificateFile: String?
+    private let keyFile: String?
     private let roots: [String]
     /// Those of authorities come first.
     private let addresses: [String]
@@ -59,9 +62,6 @@ package struct DepartureNotice: Codable, Sendable {
                 .revocation(revocation), previous: ledger.highestSerial(about: configuration.site))
             message.revocation = String(decoding: statement, as: UTF8.self)
         }
-        let signed = try JWS.sign(
-            payload: JoinJSON.encode(message), type: Self.messageType, key: identity.key,
-            keyID: Digest.hex(identity.certificate.thumbprint))
         let authorities = KnownAuthorities(directory: configuration.stateDirectory).addresses.compactMap {
             HostAndPort(meshURL: $0)
         }
@@ -72,9 +72,31 @@ package struct DepartureNotice: Codable, Sendable {
         node = configuration.node
         member = revocation.node == nil ? configuration.site : "\(configuration.fullName.id)"
         notBefore = identity.certificate.notBefore
-        token = String(decoding: signed, as: UTF8.self)
+        token = try Self.sign(message, by: identity)
+        certificateFile = trust.certificateFile
+        keyFile = trust.keyFile
         roots = EncodedCertificates.encode(ledger.bundle.roots)
         addresses = Array(known.uniqued.prefix(Self.maxAddresses))
+    }
+
+    private static func sign(_ message: Message, by identity: IdentityFiles.Identity) throws(TrustError) -> String {
+        let signed = try JWS.sign(
+            payload: JoinJSON.encode(message), type: messageType, key: identity.key,
+            keyID: Digest.hex(identity.certificate.thumbprint))
+        return String(decoding: signed, as: UTF8.self)
+    }
+
+    /// Signs the notice again if the node has renewed its certificate since, because only the latest one can end a membership.
+    package func followRenewal(in stateDirectory: String) throws(TrustError) {
+        guard let certificateFile, let keyFile else { return }
+        let identity = try IdentityFiles(certificateFile: certificateFile, keyFile: keyFile).load()
+        let certificates = EncodedCertificates.encode([identity.certificate] + identity.issuers)
+        let payload = try JWS.parse(Array(token.utf8), maxBytes: .max).payload
+        guard var message = JSONCoding.decode(Message.self, payload), message.certificates != certificates else { return }
+        message.certificates = certificates
+        var renewed = self
+        renewed.token = try Self.sign(message, by: identity)
+        try renewed.save(in: stateDirectory)
     }
 
     // MARK: The file

@@ -29,6 +29,21 @@ def revoked(lab) -> list[tuple]:
     return [(entry["site"], entry["node"]) for entry in lab.read("/mesh/federation")["revocations"]]
 
 
+def renew_certificate(lab, host) -> None:
+    """Returns once the host has heard of the new one."""
+
+    def expiries() -> list[str]:
+        return [node["certificateExpires"] for site in host.read("/mesh/topology")["sites"] for node in site["nodes"]]
+
+    def has_later_end() -> bool:
+        lab.request("/mesh/federation/renew", operator_key, json={}).raise_for_status()
+        return expiries() != before
+
+    operator_key = (lab.shared / "operator.token").read_text().strip()
+    before = expiries()
+    wait_for("the host knows a later certificate", has_later_end, SECONDS)
+
+
 def await_no_findings(*labs) -> None:
     def check():
         assert [finding for lab in labs for finding in lab.findings()] == []
@@ -109,9 +124,11 @@ def test_running_requests_are_finished_and_new_ones_answered_meanwhile(labs, is_
         for _ in range(10):
             assert guest.ask().status_code == 200
         assert guest.federation == host.federation
+        renew_certificate(guest, host)
         serving.ollama.released.set()
         assert answer.result().status_code == 200
         assert TOLD in leaving.result()
+    assert revoked(host) == [("bohr", None)]
 
 
 @pytest.mark.long
