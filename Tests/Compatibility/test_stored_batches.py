@@ -98,9 +98,8 @@ def test_the_retry_of_a_table_runs_its_failed_row_with_its_label(node: Restored)
     assert retry.status_code == 200, retry.text
     assert table(node, retry.json()["id"]) == answered_table(REFUSED)
     sources = node.read(f"/v1/batches/{retry.json()['id']}/summary", "carol")["sources"]
-    # Since 0.4.0 a row's variant is stored, so the kept rows and the new one have the same source.
-    rows = [3] if node.made["commit"] in since("5c14c2cd") else [2, 1]
-    assert [(source["site"], source["rows"]) for source in sources] == [("site-a", count) for count in rows]
+    # Up to 0.5.0 a row lacks its variant's ID, so the kept rows are not known to have the weights of the new one.
+    assert [(source["site"], source["rows"]) for source in sources] == [("site-a", 2), ("site-a", 1)]
     assert sources[-1]["variant"]
     assert REFUSED.encode() in node.server.request_with("labelled-table")["body"]
     expect_one_more_answer(node, "labelled-table", "clinic")
