@@ -2,7 +2,7 @@
 struct JobLog: Sendable {
     /// The job writes this line before it lets the first request through.
     static let attachedLine = "meshnode: the server answers, and is attached"
-    private static let ownPrefix = "meshnode: "
+    static let ownPrefix = "meshnode: "
 
     /// All lines from before the first request.
     private var start = ""

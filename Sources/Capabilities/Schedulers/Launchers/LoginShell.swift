@@ -49,8 +49,9 @@ protocol ShellLauncher: Launcher {
 
 extension ShellLauncher {
     func log(ofJobNamed name: String) throws(LaunchError) -> String {
-        // What follows that line may quote requests.
+        // From that line on, only the job's own lines are sure to quote no request.
+        let filter = "/\(JobLog.attachedLine)/,$ {/^\(JobLog.ownPrefix)/!d;}"
         let file = "\(JobScript.logFolder)/\(shellQuoted(name)).log"
-        return try shell.run("ls \(file) >/dev/null && sed '/\(JobLog.attachedLine)/q' \(file) | tail -c 65536")
+        return try shell.run("ls \(file) >/dev/null && sed '\(filter)' \(file) | tail -c 65536")
     }
 }
