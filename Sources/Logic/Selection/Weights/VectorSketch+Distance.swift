@@ -8,6 +8,8 @@ extension VectorSketch {
     private static let maxLengthRatio: Float = 1.05
     /// Rounding may change the sign of a projection of at most so many steps.
     private static let uncertainSteps = 3
+    /// Rounding may change a vector's length by this factor.
+    private static let uncertainLengthRatio: Float = 1.02
 
     /// Nil for a vector without a direction.
     public init?(of vector: [Double]) {
@@ -42,16 +44,22 @@ extension VectorSketch {
             && distance(to: other) <= Self.maxDistance
     }
 
-    /// One bit for each projection's sign. Vectors of another size, or that are not normalized, have unrelated bits.
-    var signs: UInt64 {
+    /// One bit for each projection's sign. Vectors of another size, or of a clearly different length, have unrelated bits.
+    var signs: UInt64 { signs(atLength: length) }
+
+    private func signs(atLength length: Float) -> UInt64 {
         let isNormalized = max(length, 1 / length) <= Self.maxLengthRatio
-        let mask = AffinityKey.mix(UInt64(2 * dimensions + (isNormalized ? 1 : 0)))
-        return bits { $0 < 0 } ^ mask >> (UInt64.bitWidth - Self.projectionCount)
+        let nearestPowerOfTwo = UInt8(truncatingIfNeeded: (length * Float(2).squareRoot()).exponent)
+        let kind = UInt64(nearestPowerOfTwo) << 32 | UInt64(2 * dimensions + (isNormalized ? 1 : 0))
+        return bits { $0 < 0 } ^ AffinityKey.mix(kind) >> (UInt64.bitWidth - Self.projectionCount)
     }
 
     /// Whether the same vector, rounded differently, could have these `signs`.
     func mayHave(signs other: UInt64) -> Bool {
-        (signs ^ other) & ~bits { abs(Int($0)) <= Self.uncertainSteps } == 0
+        let certainBits = ~bits { abs(Int($0)) <= Self.uncertainSteps }
+        return [length / Self.uncertainLengthRatio, length * Self.uncertainLengthRatio].contains {
+            (signs(atLength: $0) ^ other) & certainBits == 0
+        }
     }
 
     private func bits(where isSet: (Int8) -> Bool) -> UInt64 { projections.reduce(0) { $0 << 1 | (isSet($1) ? 1 : 0) } }

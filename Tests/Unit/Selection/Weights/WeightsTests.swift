@@ -72,6 +72,14 @@ private let comparisons: [(Weights, Weights, Weights.Likeness)] = [
         }
     }
 
+    @Test func anIDOutlastsTheRoundingOfALength() {
+        let shorter = weights(vector: VectorSketch(of: [0, 2.82]))
+        let longer = weights(vector: VectorSketch(of: [0, 2.84]))
+        #expect(shorter.id != longer.id)
+        #expect(shorter.isNamed(longer.id) && longer.isNamed(shorter.id))
+        #expect(!weights(vector: VectorSketch(of: [0, 12])).isNamed(longer.id))
+    }
+
     /// Users keep IDs in their programs, and nodes of different releases compare sketches.
     @Test func idsNeverChange() {
         #expect(weights(vector: VectorSketch(of: [0.6, 0.8])).id == "fa3989344358")
