@@ -99,10 +99,11 @@ class Walk:
         return [other for other in members if other is not site and site in members]
 
     def linked(self, site: Site) -> list[Site]:
+        """A revoked site loses its links too, as soon as their nodes have heard of it."""
         return [
             other
             for federation, other in site.links.items()
-            if other.federation == federation and site.federation in other.links
+            if other.federation == federation and site.federation in other.links and not site.is_revoked
         ]
 
     # Steps
@@ -231,11 +232,11 @@ class Walk:
     def check_findings(self, site: Site) -> bool:
         findings = site.lab.findings()
         up = [other.federation for other in self.linked(site)]
-        required = [f"the link with {federation} is down" for federation in site.links if federation not in up]
-        required += ["is no longer a member"] * site.is_revoked
+        down = [f"the link with {federation} is down" for federation in site.links if federation not in up]
+        required = ["is no longer a member"] if site.is_revoked else down
         lost = [other.lab.model for other in self.sites if site.is_revoked and other is not site]
         mixed = ["nodes run"] * any(other.is_upgraded != site.is_upgraded for other in self.fellows(site))
-        allowed = [*required, *lost, *mixed, *site.missed]
+        allowed = [*required, *down, *lost, *mixed, *site.missed]
         assert all(any(part in finding for finding in findings) for part in required), findings
         assert all(any(part in finding for part in allowed) for finding in findings), findings
         return True

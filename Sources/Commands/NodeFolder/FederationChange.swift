@@ -45,8 +45,11 @@ package enum FederationChange {
     /// After `leave`, so that a later join makes a new key. After `join`, the key of the node's own federation is its way back.
     package static func discardFormerKey(_ configuration: NodeConfiguration) {
         guard configuration.trust.issuer != nil, let former = configuration.formerNames.last else { return }
-        // If this fails, `leave` says that the other sites are not told, and what their operator must do.
-        try? DepartureNotice(pendingFor: configuration)?.followRenewal(in: configuration.stateDirectory)
+        // Later, the same files may hold the key of a new membership.
+        if isPending(configuration), let notice = DepartureNotice(pendingFor: configuration) {
+            // If this fails, `leave` says that the other sites are not told, and what their operator must do.
+            try? notice.followRenewal(in: configuration.stateDirectory)
+        }
         let folder = JoinFolder(ConfigurationFile.directory(of: configuration.trust.keyFile)).inFederation(former.federation)
         for file in [folder.keyFile, folder.certificateFile] { unlink(file) }
     }
