@@ -1,13 +1,18 @@
 """A real model behind real llama.cpp servers, asked at a node whose site does not have it."""
 
+import contextlib
 import re
+from collections.abc import Iterator
 
 import httpx
 import openai
 import pytest
 from conftest import REAL_MODEL, RealServers
 
+from testkit.processes import wait_for
 from testkit.rigs.harness import Mesh
+from testkit.rigs.lone_node import SECONDS, LoneNode, lone_node
+from testkit.rigs.nodes import TOKENS
 
 QUESTION = [{"role": "user", "content": "Name the capital of France."}]
 
@@ -53,15 +58,28 @@ def test_completion(client: openai.OpenAI):
     assert "Paris" in answer.choices[0].text
 
 
-def test_the_cache_serves_only_a_users_own_conversation(real_mesh: Mesh, real_servers: RealServers):
+@pytest.fixture
+def quiet(tmp_path) -> Iterator[tuple[LoneNode, str]]:
+    """A node and the URL of its server, which reads only the test's prompts: those of a probe would count as well."""
+    with contextlib.closing(RealServers(count=1)) as servers:
+        url = f"http://127.0.0.1:{servers.ports[0]}"
+        model = {"id": REAL_MODEL, "backend": {"kind": "openai", "url": f"{url}/v1"}}
+        with lone_node(tmp_path, models=[model], health={"probe": False}) as node:
+            wait_for("it runs", lambda: node.chat(TOKENS["operator"], REAL_MODEL, max_tokens=1).is_success, SECONDS)
+            yield node, url
+
+
+def test_the_cache_serves_only_a_users_own_conversation(quiet: tuple[LoneNode, str]):
+    node, url = quiet
+
     def tokens_read() -> float:
-        page = httpx.get(f"http://127.0.0.1:{real_servers.ports[0]}/metrics").text
+        page = httpx.get(f"{url}/metrics").text
         return float(re.search(r"^llamacpp:prompt_tokens_total (\S+)", page, re.MULTILINE)[1])
 
     def skipped_tokens(role: str, turns: list[dict]) -> float:
         before = tokens_read()
-        answer = real_mesh.chat(
-            "alpha", f"{REAL_MODEL}@beta", role=role, messages=turns, max_tokens=1, cache_prompt=True)
+        body = {"model": REAL_MODEL, "messages": turns, "max_tokens": 1, "cache_prompt": True}
+        answer = node.call(TOKENS[role], "/v1/chat/completions", json=body)
         assert not re.search("cache|timings", answer.raise_for_status().text), answer.text
         return answer.json()["usage"]["prompt_tokens"] - (tokens_read() - before)
 

@@ -121,7 +121,9 @@ def test_findings_count_what_users_saw(day: Day, site: str):
     wait_for("each cause has one finding", are_complete, SECONDS)
     found = day.findings(site)
     assert found[0]["model"] == "deepseek-r1" and "1 slot" in found[0]["what"]
-    assert "site tacc is at capacity: no slot became free in time" in found[0]["what"]
+    # It names the last failure. If another node has worded that, only the caller got those words.
+    reasons = [*day.errors["deepseek-r1"], "site tacc is at capacity: no slot became free in time"]
+    assert any(reason in found[0]["what"] for reason in reasons)
     assert all(one["since"] and one["advice"] for one in found if one["alert"])
     assert {"riken/n1 is draining", "mistral-large is down to its last site, argonne"} <= {one["what"] for one in found}
 
