@@ -23,6 +23,7 @@ def count_requests(mesh: Mesh, model: str, loops: list[Rounds], backgrounds: lis
     """One round of requests.
 
     :param loops: of the nodes that take part, in their order; `backgrounds` likewise"""
+    mesh.begin_round(len(loops))
     mesh.ask(model)
     answering = mesh.profile(len(loops))
     mesh.let_write()
@@ -79,7 +80,7 @@ def count_turns(mesh: Mesh, api: str, request: dict, keys: Sequence[str] = (TOKE
     next_key = itertools.cycle(keys)
     for _ in range(TURN_ROUNDS):
         mesh.let_write()
-        mesh.profile(2)
+        mesh.begin_round(2)
         for _ in range(TURNS):
             mesh.client.token = next(next_key)
             mesh.client.post(PATHS[api], request)
@@ -125,12 +126,10 @@ def count_all(program: pathlib.Path) -> dict[str, Result]:
             mesh.start()
             near, near_background = Rounds(), Rounds()
             entry, serving = Rounds(), Rounds()
-            # Apart: the nodes' periodic work may take turns, and leave no round without any.
+            # Apart: the nodes' rare timers may take turns, and leave no round without any.
             entry_background, serving_background = Rounds(), Rounds()
-            mesh.profile(1)
             for _ in range(ROUNDS):
                 count_requests(mesh, NEAR, [near], [near_background])
-            mesh.profile(2)
             for _ in range(ROUNDS):
                 count_requests(mesh, FAR, [entry, serving], [entry_background, serving_background])
             tokens = {"token.eventLoop": count_tokens(mesh, "chat")}

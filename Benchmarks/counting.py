@@ -33,6 +33,8 @@ WARM_UP_ROUNDS, REQUESTS = 2, 20
 # Steps of the clock after a round's requests. In the first, the journal hands them to the writers. These gather them
 # for up to 200 ms and write them together; in the last step they see that nothing is left.
 WRITE_STEPS_MILLISECONDS = 20, 210, 60
+# The step before a round. All frequent timers expire in it and start anew, so none is due in the round's own steps.
+PAUSE_MILLISECONDS = 2000
 # Looks at sleeping threads in a row, after which nothing is on its way between them.
 QUIET_LOOKS, LOOK_SECONDS = 10, 0.005
 
@@ -190,6 +192,10 @@ class Client:
         self.post(PATHS["chat"], {**REQUEST, "model": model, "stream": False})
         self.expect_answer(model)
 
+    def check_health(self) -> None:
+        self.connection.sendall(b"GET /health HTTP/1.1\r\nHost: node\r\n\r\n")
+        self.expect_answer("health")
+
     def expect_answer(self, what: str) -> None:
         message = read_message(self.connection)
         if message is None or b" 200 " not in message[0].partition(b"\r\n")[0]:
@@ -243,7 +249,7 @@ class Node:
 class Result:
     """Work for one request or token: that of the second cheapest round, in all and by function.
 
-    Periodic work only adds to some rounds, so the lower ones are those without it."""
+    First uses and rare timers only add to some rounds, so the lower ones are those without them."""
 
     counts: dict[str, float]
     functions: dict[str, dict[str, float]]
@@ -389,6 +395,14 @@ class Mesh:
         """The work of the threads of the first nodes since their last profile."""
         self.wait_until_idle()
         return [node.profile() for node in self.nodes[:count]]
+
+    def begin_round(self, count: int) -> None:
+        """Lets the nodes do their periodic work, and drops it from the profiles of the first nodes."""
+        self.clock.step(PAUSE_MILLISECONDS)
+        self.wait_until_idle()
+        # The first response in a second renders the Date header.
+        self.client.check_health()
+        self.profile(count)
 
     def ask(self, model: str) -> None:
         for _ in range(REQUESTS):

@@ -2,12 +2,15 @@
 //
 // No timer expires between steps, so a program does only what it is asked to do. STOPPED_CLOCK_FILE names a file with
 // one number, the monotonic time in nanoseconds. STOPPED_CLOCK_PIPE names a pipe: a byte written to it after a step
-// makes the program look at its timers. Only waits with epoll are covered, and idle threads of pools never end.
+// makes the program look at its timers. Only waits with epoll follow the steps. Waits for a semaphore or a signal never
+// time out, so idle threads of pools never end, and a node's main thread does no periodic work.
 #define _GNU_SOURCE
 #include <dlfcn.h>
+#include <errno.h>
 #include <fcntl.h>
 #include <pthread.h>
 #include <semaphore.h>
+#include <signal.h>
 #include <stdatomic.h>
 #include <stdint.h>
 #include <stdio.h>
@@ -175,4 +178,10 @@ int epoll_wait(int descriptor, struct epoll_event *events, int limit, int timeou
 int sem_timedwait(sem_t *restrict semaphore, const struct timespec *restrict deadline) {
     (void)deadline;
     return sem_wait(semaphore);
+}
+
+int sigtimedwait(const sigset_t *restrict signals, siginfo_t *restrict info, const struct timespec *restrict timeout) {
+    (void)timeout;
+    // vgdb interrupts the main thread for each command to valgrind.
+    return TEMP_FAILURE_RETRY(sigwaitinfo(signals, info));
 }
