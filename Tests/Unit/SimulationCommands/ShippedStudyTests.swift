@@ -11,7 +11,8 @@ private func load(_ name: String) throws -> SimulatedFile {
 }
 
 private let routingStudies = [
-    "a-third-dies", "bursts", "jobs-end", "light", "prefixes", "stale-views", "views-old-and-new",
+    "a-third-dies", "a-third-dies-busy", "bursts", "jobs-end", "jobs-end-busy", "light", "prefixes", "stale-views",
+    "views-old-and-new",
 ]
 
 /// The bounds of the project's own studies must reject a worse policy.

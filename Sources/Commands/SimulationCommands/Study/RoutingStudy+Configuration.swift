@@ -21,6 +21,7 @@ extension RoutingStudy {
             fields["sites"].fail("found \(study.siteCount) sites; allowed: \(maxSites) in all")
         }
         study.seeds = fields["seeds"].integer(in: 1...1000, default: study.seeds)
+        study.peakLoad = fields["peakLoad"].optional { $0.number(in: 0.01...10) }
         study.skew = fields["skew"].number(in: 0...4, default: study.skew)
         study.roundTripSeconds = fields["roundTripSeconds"].span(
             in: 0...10, unit: "seconds", default: study.roundTripSeconds)

@@ -8,6 +8,8 @@ public struct RoutingStudy: Sendable, Equatable {
     public var workload: Workload
     /// The request rate as a fraction of all sites' capacity without caching.
     public var load: Double
+    /// The highest request rate as a fraction of the capacity that is up. Without it, failures and job ends overload the sites of some seeds.
+    public var peakLoad: Double?
     /// The Zipf exponent of the demand across sites; 0 is uniform.
     public var skew = 0.8
     public var roundTripSeconds = 0.002...0.085

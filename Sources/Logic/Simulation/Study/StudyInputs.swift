@@ -41,6 +41,8 @@ struct StudyInputs {
         drawRequests(&random)
         random = SeededGenerator(seed: mix64(seed ^ 0x70b5))
         drawJobs(&random)
+        random = SeededGenerator(seed: mix64(seed ^ 0x9ea4))
+        limitLoad(&random)
     }
 
     private mutating func drawSites(_ random: inout SeededGenerator) {
@@ -117,11 +119,29 @@ struct StudyInputs {
         }
     }
 
+    /// Thins out the arrivals while so many sites are down that the others would exceed `peakLoad`.
+    private mutating func limitLoad(_ random: inout SeededGenerator) {
+        guard let peakLoad = study.peakLoad else { return }
+        let rate = capacities.reduce(0, +) * study.load
+        // For each site, the gaps between its jobs that are not over yet.
+        var gaps = jobs.map { $0[...] }
+        requests = requests.filter { request in
+            var availableCapacity = 0.0
+            for site in sites.indices where !isDead(site, at: request.arrivedAt) {
+                gaps[site] = gaps[site].drop { $0.start <= request.arrivedAt }
+                if let gap = gaps[site].first, gap.end <= request.arrivedAt { continue }
+                availableCapacity += capacities[site]
+            }
+            return random.unit() * rate < peakLoad * availableCapacity
+        }
+    }
+
+    private func isDead(_ site: Int, at time: Double) -> Bool { deaths[site].map { $0 <= time } ?? false }
+
     /// Users whose own node is dead enter through another site's node.
     private func entry(_ site: Int, _ at: Double, _ random: inout SeededGenerator) -> Int {
-        func isDead(_ site: Int) -> Bool { deaths[site].map { $0 <= at } ?? false }
-        guard isDead(site) else { return site }
-        let alive = sites.indices.filter { !isDead($0) }
+        guard isDead(site, at: at) else { return site }
+        let alive = sites.indices.filter { !isDead($0, at: at) }
         return alive.isEmpty ? site : alive[Int.random(in: alive.indices, using: &random)]
     }
 }

@@ -31,6 +31,7 @@ private let invalidStudies: [(String, String)] = [
     ("{ \(tail)", "1: workload: is missing; allowed: \"azure-conversation\", \"azure-code\", \"mooncake\""),
     (study("request: 3"), "2: request: unknown key; did you mean `requests`"),
     (study("load: 1"), "2: load: the key is given twice"),
+    (study("peakLoad: 90"), "2: peakLoad: found 90; allowed: a number from 0.01 to 10"),
     (study("requests: 99"), "2: requests: found 99; allowed: an integer from 100 to 2000000"),
     (
         study("placements: ['best', 'worst']"),
@@ -105,7 +106,7 @@ private let invalidStudies: [(String, String)] = [
         let study = try decode(
             """
             { study: 'all', description: 'd', seeds: 3, load: 0.9, skew: 1, roundTripSeconds: [0.01, 0.02], views: [5],
-              viewDelaySeconds: 2, requests: 500, placements: ['random', 'best'],
+              viewDelaySeconds: 2, peakLoad: 1.5, requests: 500, placements: ['random', 'best'],
               sites: [{ count: 2, slots: [1, 2], tokenSeconds: [0.1, 0.2], prefillTokensPerSecond: [10, 20], slowdown: 1,
                 cacheTokens: 7 }, { count: 1 }],
               workload: { shape: 'azure-conversation', bursts: { onSeconds: 1, offSeconds: 2 },
@@ -115,7 +116,7 @@ private let invalidStudies: [(String, String)] = [
               expect: [{ of: 'random', measure: 'wait.p99', against: 'best', atLeast: 2 }] }
             """)
         #expect(study.seeds == 3 && study.skew == 1 && study.roundTripSeconds == 0.01...0.02 && study.requests == 500)
-        #expect(study.viewDelaySeconds == 2 && study.placements == [.best, .random])
+        #expect(study.viewDelaySeconds == 2 && study.peakLoad == 1.5 && study.placements == [.best, .random])
         var sites = RoutingStudy.Sites(count: 2)
         sites.slots = 1...2
         sites.tokenSeconds = 0.1...0.2

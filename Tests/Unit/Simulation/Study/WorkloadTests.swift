@@ -69,4 +69,33 @@ import Testing
         dying.deaths = RoutingStudy.Deaths(share: 0.3, atSeconds: 1e6)
         #expect(StudyInputs(dying, seed: 4).requests.map(\.arrivedAt) == first.requests.map(\.arrivedAt))
     }
+
+    @Test("peakLoad takes away only the demand that exceeds it while sites are down", arguments: UInt64(1)...4)
+    func peakLoad(seed: UInt64) {
+        var study = RoutingStudy.small(load: 0.7)
+        study.requests = 20_000
+        study.deaths = RoutingStudy.Deaths(share: 0.25, atSeconds: 600)
+        study.walltimes = RoutingStudy.Walltimes(jobSeconds: 200...400, startSeconds: 40...80, drainSeconds: 0)
+        let unlimited = StudyInputs(study, seed: seed)
+        study.peakLoad = 0.8
+        let kept = Set(StudyInputs(study, seed: seed).requests.map(\.arrivedAt))
+
+        let arrivals = unlimited.requests.map(\.arrivedAt)
+        let calm = arrivals.filter { unlimited.load(at: $0) <= 0.8 }
+        #expect(!calm.isEmpty && kept.isSuperset(of: calm))
+        let overloaded = arrivals.filter { unlimited.load(at: $0) > 0.8 }
+        let expectedDrops = overloaded.reduce(0) { $0 + 1 - 0.8 / unlimited.load(at: $1) }
+        let drops = Double(arrivals.count - kept.count)
+        #expect(expectedDrops > 1000)
+        #expect(abs(drops / expectedDrops - 1) < 0.1, "\(drops) of \(expectedDrops)")
+    }
+}
+
+extension StudyInputs {
+    /// The study's request rate as a fraction of the capacity that is up at a time.
+    fileprivate func load(at time: Double) -> Double {
+        let living = sites.indices.filter { time < deaths[$0] ?? .infinity }
+        let running = living.filter { site in !jobs[site].contains { ($0.end..<$0.start).contains(time) } }
+        return study.load * capacities.reduce(0, +) / running.reduce(0) { $0 + capacities[$1] }
+    }
 }
