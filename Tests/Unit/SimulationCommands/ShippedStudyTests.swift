@@ -20,6 +20,9 @@ struct ShippedStudyTests {
     @Test(arguments: routingStudies) func roundRobinInPlaceOfOursFailsOnTheTimeToStart(name: String) throws {
         var study = try routingStudy(name)
         study.requests = 4000
+        // Such a short run would be over before the sites die.
+        study.deaths?.atSeconds /= 10
+        study.deaths?.withinSeconds /= 10
         study.expectations = study.expectations.filter {
             [.waitMean, .firstTokenMean].contains($0.measure) && $0.against?.placement == .oracle
         }
