@@ -34,6 +34,13 @@ struct ShippedStudyTests {
         #expect(StudyTable(study, outcomes).verdicts.contains { !$0.isHeld })
     }
 
+    @Test(arguments: [("jobs-end", "sites, up to 40000 requests"), ("light", "sites, 40000 requests")])
+    func aReportSaysIfFewerRequestsMayArrive(name: String, words: String) throws {
+        let study = try routingStudy(name)
+        let table = StudyTable(study, study.runs.map { _ in [StudyOutcome()] })
+        #expect(StudyReport(table: table, range: SeedRange(first: 1, last: 1)).text.contains(words))
+    }
+
     @Test(arguments: [(5, true), (300, false)]) func sharedJobsMustLoadFewModels(loads: Int, isHeld: Bool) throws {
         guard case .sharing(let study) = try load("sharing/thirty-models") else {
             Issue.record("no study of shared jobs")

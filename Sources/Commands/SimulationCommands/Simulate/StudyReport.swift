@@ -24,7 +24,8 @@ struct StudyReport {
     var text: String {
         let sites = study.siteCount
         let load = ConfigurationCursor.text(of: study.load)
-        var text = "\(study.name), \(seeds): \(sites) sites, \(study.requests) requests each, load \(load)\n\n"
+        let requests = study.peakLoad == nil ? "\(study.requests)" : "up to \(study.requests)"
+        var text = "\(study.name), \(seeds): \(sites) sites, \(requests) requests each, load \(load)\n\n"
         text += StudyColumns(table).text + "\n"
         var verdicts = Table(["", "expected", "measured"])
         for verdict in table.verdicts {

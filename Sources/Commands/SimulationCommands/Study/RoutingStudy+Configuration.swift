@@ -4,6 +4,7 @@ import Simulation
 extension RoutingStudy {
     /// Equal to the maximum number of candidates per model.
     static let maxSites = 64
+    static let maxLoad: Double = 10
     static let maxViews = 8
     static let maxExpectations = 64
 
@@ -15,13 +16,13 @@ extension RoutingStudy {
             description: fields["description"].string(length: 1...4096),
             sites: fields["sites"].list(atLeast: 1, atMost: maxSites, Sites.decode),
             workload: Workload.decode(fields["workload"]),
-            load: fields["load"].number(in: 0.01...10),
+            load: fields["load"].number(in: 0.01...maxLoad),
             views: views(fields["views"]))
         if study.siteCount > maxSites {
             fields["sites"].fail("found \(study.siteCount) sites; allowed: \(maxSites) in all")
         }
         study.seeds = fields["seeds"].integer(in: 1...1000, default: study.seeds)
-        study.peakLoad = fields["peakLoad"].optional { $0.number(in: 0.01...10) }
+        study.peakLoad = fields["peakLoad"].optional { $0.number(in: study.load...maxLoad) }
         study.skew = fields["skew"].number(in: 0...4, default: study.skew)
         study.roundTripSeconds = fields["roundTripSeconds"].span(
             in: 0...10, unit: "seconds", default: study.roundTripSeconds)

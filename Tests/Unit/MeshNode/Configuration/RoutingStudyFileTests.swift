@@ -31,7 +31,9 @@ private let invalidStudies: [(String, String)] = [
     ("{ \(tail)", "1: workload: is missing; allowed: \"azure-conversation\", \"azure-code\", \"mooncake\""),
     (study("request: 3"), "2: request: unknown key; did you mean `requests`"),
     (study("load: 1"), "2: load: the key is given twice"),
-    (study("peakLoad: 90"), "2: peakLoad: found 90; allowed: a number from 0.01 to 10"),
+    (study("peakLoad: 90"), "2: peakLoad: found 90; allowed: a number from 0.5 to 10"),
+    (study("peakLoad: 0.4"), "2: peakLoad: found 0.4; allowed: a number from 0.5 to 10"),
+    (changed("load: 0.5", "load: 50, peakLoad: 1"), "1: load: found 50; allowed: a number from 0.01 to 10"),
     (study("requests: 99"), "2: requests: found 99; allowed: an integer from 100 to 2000000"),
     (
         study("placements: ['best', 'worst']"),
