@@ -106,6 +106,7 @@ let package = Package(
         module("Gossip"),
         module("Scaling", ["Base", "Gossip"]),
         module("Selection", ["Base", "Gossip"], optimized + unchecked),
+        module("Dispatching", ["Scaling", "Selection"], optimized + unchecked),
         module("Storage", ["Base", "Trust", "CSQLite", "CLinux"], optimizedInReleases),
         module("Logins", ["Base", "Transport", "Trust", "CLinux"], optimizedInReleases),
         module(
@@ -114,7 +115,7 @@ let package = Package(
         module("Dialects", ["Base", "Transport", "CLinux"], optimizedInReleases),
         module("ServerProfiles", ["Dialects", "Selection"], optimizedInReleases),
         module("APITypes", ["Dialects", "Scaling", "Selection", "Trust"], optimizedInReleases + unchecked),
-        module("LocalModels", ["APITypes", "ServerProfiles"], optimizedInReleases + unchecked),
+        module("LocalModels", ["APITypes", "Dispatching", "ServerProfiles"], optimizedInReleases + unchecked),
         module("Routing", ["LocalModels"], optimizedInReleases + unchecked),
         .target(name: "Console", path: "Sources/Core/Console", exclude: ["Page"], cSettings: readableByValgrind),
         module(
@@ -198,7 +199,7 @@ let package = Package(
             name: "TestSupport", dependencies: ["TestEnvironment"], path: "Tests/Unit/Support", swiftSettings: unoptimized),
         tests("Transport", ["Trust"]),
         tests("Dialects", ["ServerProfiles"]),
-        tests("Selection", ["Simulation"]),
+        tests("Dispatching", ["Simulation"]),
         tests("CommandLine", ["ClientCommands"]),
         tests("ClientCommands", ["Routing"]),
         tests("StateCommands", ["Federation", "Usage"]),
@@ -208,7 +209,7 @@ let package = Package(
             exclude: ["Entry.swift", "corpus", "dictionaries"], swiftSettings: unoptimized),
     ]
         + [
-            "Base", "Trust", "Storage", "Logins", "Emulation", "OperatingSystem", "Gossip", "Scaling",
+            "Base", "Trust", "Storage", "Logins", "Emulation", "OperatingSystem", "Gossip", "Scaling", "Selection",
             "Simulation", "ServerProfiles", "LocalModels", "Routing", "API", "Configuration", "Membership", "NodeCore",
             "Findings", "ClientSetup", "Access", "Backends", "Batches", "Federation", "FirstAPI", "Operations", "Quotas",
             "Schedulers", "Usage", "ModelCommands", "FederationCommands", "SimulationCommands", "DiagnosticCommands",

@@ -174,6 +174,7 @@ extension OpenAPIDocument {
                 ("X-Request-Id", "the request id, as in its receipt"), ("X-Mesh-Site", "the site that ran it"),
                 ("X-Mesh-Variant", "revision and dtype of the model, as known, and the ID of its variant"),
                 ("X-Mesh-Route", "why that site was chosen"),
+                ("X-Mesh-Wait", "how long it waited in that site's queue, and why"),
                 ("X-Mesh-Prompt", "shortened, if the server left out a part of the prompt"),
                 ("Deprecation", "when the model is or was retired (RFC 9745)"), ("Sunset", "the same time (RFC 8594)"),
             ] {

@@ -48,6 +48,7 @@ package enum StatusCommand {
             site.nodes.compactMap { node in node.maintenance.map { "      \(site.site)/\(node.node): \($0)\n" } }
         }
         out += announced.prefix(maxRows).joined()
+        out += (mesh.heavyUsers ?? []).lines.map { "      \($0)\n" }.joined()
         let parts = [
             out, sites(mesh, findings, palette, maxRows), models(mesh, findings, palette, maxRows), links(mesh, palette),
         ]

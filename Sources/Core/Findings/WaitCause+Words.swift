@@ -1,3 +1,5 @@
+import APITypes
+import Configuration
 import Gossip
 
 extension WaitCause {
@@ -8,6 +10,8 @@ extension WaitCause {
         case .prompts: "behind unread prompts"
         case .memory: "for KV memory"
         case .batch: "as batch rows"
+        case .heavy: "as a heavy user's"
+        case .cache: "for their cache"
         case .server: "in the server's queue"
         }
     }
@@ -18,7 +22,7 @@ extension WaitCause {
         case .slots: "add servers or sites, unless its slots are too few"
         case .prompts: "add servers or sites; more slots would not help"
         case .memory: "add servers or sites, or give the servers more KV memory; more slots would not help"
-        case .batch: nil
+        case .batch, .heavy, .cache: nil
         case .server: "add servers, or look for clients that bypass the node"
         }
     }
@@ -30,4 +34,16 @@ extension WaitCause {
 package func waitingText(_ count: Int, cause: String?) -> String {
     guard count > 0, let known = cause.flatMap(WaitCause.init) else { return "\(count)" }
     return "\(count) \(known.phrase)"
+}
+
+extension [HeavyUser] {
+    private static let maxShown = 3
+
+    /// One line for each of the heaviest.
+    package var lines: [String] {
+        let shown = prefix(Self.maxShown).map {
+            "heavy user: \(Quoting.cut($0.user)) has \($0.requests) requests open for \(Quoting.cut($0.model))"
+        }
+        return count > Self.maxShown ? shown + ["and \(count - Self.maxShown) more heavy users"] : shown
+    }
 }

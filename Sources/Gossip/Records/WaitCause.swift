@@ -8,6 +8,10 @@ public enum WaitCause: String, Codable, Sendable, CaseIterable {
     case memory
     /// Only batch rows wait, for the time that interactive requests and earlier rows leave.
     case batch
+    /// A heavy user's requests wait for the time that other users leave.
+    case heavy
+    /// They wait for the server that has their prompts cached.
+    case cache
     /// They wait in a server's own queue, and not at the node.
     case server
 }

@@ -27,8 +27,9 @@ struct FirstByteTimer: Sendable {
             patientDeadline = deadline &+ min(generationTime(of: request), request.deadline - deadline)
         }
         // A queued request says little about the server, and one from another node has no prompt estimate.
-        let isStreamSample = request.isStream && !queues && tokens > 0
-        let isNonStreamedSample = !request.isStream && !queues && tokens > 0
+        let mayWait = queues || request.needs.isHeavy && request.attempt.model == nil
+        let isStreamSample = request.isStream && !mayWait && tokens > 0
+        let isNonStreamedSample = !request.isStream && !mayWait && tokens > 0
         return FirstByteWait(
             time: isStreamSample ? time : nil, nonStreamed: isNonStreamedSample ? time : nil, promptTokens: tokens,
             answerTokens: request.needs.answerTokens, hasAlternative: request.attempt.hasAlternative, startedAt: now,

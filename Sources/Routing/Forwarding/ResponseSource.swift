@@ -118,7 +118,7 @@ struct TimedResponse<Source: ResponseSource>: ResponseSource {
     func didReceiveText() {
         prompt?.wasRead()
         clock?.firstToken(now: loop.now)
-        inFlight.paced?.didReceiveText(now: loop.now)
+        inFlight.didGetAnswer()
         inFlight.work?.answerBegan(now: loop.now)
     }
 
@@ -128,6 +128,7 @@ struct TimedResponse<Source: ResponseSource>: ResponseSource {
             work.answerBegan(now: loop.now)
             inFlight.endWork()
         }
+        if status < 300 { inFlight.didGetAnswer() }
         inFlight.releaseSlot()
     }
 

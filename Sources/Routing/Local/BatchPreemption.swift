@@ -27,7 +27,7 @@ final class BatchPreemption {
 
     private func checkGate() -> Bool {
         guard !request.sink.isHeadCommitted else { return false }
-        guard gate.claimYield(isGuest: request.entrant.isGuest, now: request.loop.now) else { return true }
+        guard gate.claimYield(isGuest: request.isGuest, now: request.loop.now) else { return true }
         hasYielded = true
         request.cancellation.interrupt(TransportError(.cancelled, "preempted by an interactive request"))
         return false

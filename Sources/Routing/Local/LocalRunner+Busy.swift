@@ -35,7 +35,7 @@ extension LocalRunner {
             if let end = await request.pause(nanoseconds: UInt64(seconds) * 1_000_000_000) { return end }
             let entry = request.inFlight.peer?.siteName ?? state.me.siteName
             if let refused = await queue(request, at: model, true, from: entry) { return refused }
-            let slot = Slot(of: model.gate, as: request.entrant)
+            let slot = Slot(of: model.gate, request.admission)
             attempt = await callBackend(model, slot, request, queues: true, fields: fields)
         }
         return attempt

@@ -1,3 +1,4 @@
+import Dispatching
 import Gossip
 import LocalModels
 import Selection
@@ -39,33 +40,26 @@ extension LocalRunner {
         of pool: ServerPool, _ model: LocalModel, _ request: InferenceRequest, queues: Bool,
         fields: (any ResponseSink) -> Void
     ) async -> Attempt {
-        let seconds = state.choice.secondsToFinish(request.needs, at: model.gate.load.sample())
-        var wanted = ServerPool.Request(
-            for: model, prompt: request.prompt, needs: request.needs, seconds: seconds)
-        wanted.priority = request.priority
+        var wanted = admissionRequest(of: request, at: model, queues: queues).dispatch
         let patience = min(request.deadline, request.loop.now &+ state.timeouts.start)
         var visit = Visit()
         while true {
-            switch pool.take(for: wanted, excluding: visit.failed + visit.occupied, now: request.loop.now) {
-            case .server(let assignment):
-                let server = assignment.server
-                wanted.mayWait = false
-                if assignment.turn != nil, await !awaitSlot(assignment, in: pool, request) {
-                    guard request.cancellation.reason == nil else { return request.inFlight.cancelledAttempt() }
-                    continue
-                }
+            let grant = request.admission?.grant ?? model.gate.preferredServer(for: wanted, now: request.loop.now)
+            switch pool.take(grant, for: wanted.needs, now: request.loop.now) {
+            case .server(let server, let work, let hasOther, let isTest):
+                if isTest, let admission = request.admission { model.gate.leaveServer(admission) }
                 request.inFlight.setServer(server, of: pool)
                 request.attempt.requestName = nil
-                request.attempt.poolWork = assignment.work
-                request.attempt.poolPacer = assignment.pacer
+                request.attempt.poolWork = work
                 let mayMove = request.history.attemptsLeft > 1 && visit.receivedBy + 1 < Self.maxServersOfPool
-                request.attempt.hasOtherServer = mayMove && assignment.hasOther
-                request.attempt.failedServers = mayMove && !assignment.hasOther ? visit.failed : nil
+                request.attempt.hasOtherServer = mayMove && hasOther
+                request.attempt.failedServers = mayMove && !hasOther ? visit.failed : nil
                 let startedAt = request.loop.now
                 let attempt = await call(server, of: model, request, fields: fields)
                 request.inFlight.leaveServer()
                 judge(server, of: pool, by: attempt, startedAt: startedAt, request, visit)
                 guard triesAnother(after: attempt, at: server, of: model, request, &visit) else { return attempt }
+            case .askAgain: break
             case .endsTooSoon:
                 if let end = await awaitYoungerServer(of: model, request, until: queues ? patience : 0) { return end }
             case .failedProbe(let fault):
@@ -80,22 +74,14 @@ extension LocalRunner {
                 if let failure = visit.lastFailure, pool.supplier == nil || pool.hasUsableServer { return .failed(failure) }
                 return .failed(.stale("site \(state.me.site) has no server for \(model.id) now"))
             }
+            let tried = visit.failed + visit.occupied
+            wanted.needs.excluded = tried.map(\.id)
+            if request.admission != nil, !request.inFlight.holdsSlot {
+                request.admission = model.gate.readmit(wanted)
+                request.inFlight.holdSlot(Slot(of: model.gate, request.admission))
+            }
+            if let end = await requeue(request, at: model, queues: queues, excluding: tried) { return end }
         }
-    }
-
-    /// Waits for a slot of the server that has the prompt cached. Returns false if the request has given up, and has left that server.
-    @inline(never)
-    private func awaitSlot(_ assignment: ServerPool.Assignment, in pool: ServerPool, _ request: InferenceRequest) async
-        -> Bool
-    {
-        guard let turn = assignment.turn else { return true }
-        // Half of the client's time is kept for another server.
-        let now = request.loop.now
-        let deadline = min(turn.deadline, now + (request.deadline - min(now, request.deadline)) / 2)
-        if await turn.waiter.wait(for: request.cancellation, deadline: deadline) == .granted { return true }
-        pool.withdraw(turn.waiter, from: assignment.server)
-        pool.leave(assignment.server)
-        return false
     }
 
     /// Counts the end of an attempt for or against the servers that had the request.

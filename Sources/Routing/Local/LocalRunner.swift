@@ -47,61 +47,8 @@ public final class LocalRunner: Sendable {
             enterNow(model, request, queues: queues) ? nil : await queue(request, at: model, queues, from: state.me.siteName)
         if recorder.isTracing { request.trace?.queued(since: since, now: request.loop.now) }
         if let refused { return refused }
-        let slot = Slot(of: request.needsSlot ? model.gate : nil, as: request.entrant)
+        let slot = Slot(of: model.gate, request.admission)
         return await run(request, model, slot, queues: queues, fields: fields)
-    }
-
-    /// Admits a request if it need not wait. If it then holds a slot (`needsSlot`), wrap that in a `Slot` immediately so that it is released.
-    @inline(never)
-    func enterNow(_ model: LocalModel, _ request: InferenceRequest, queues: Bool) -> Bool {
-        if let pool = model.pool {
-            let site = request.inFlight.peer?.siteName
-            pool.noteArrival(
-                of: request.inFlight.user?.identity, from: site == state.me.siteName ? nil : site, request.priority)
-        }
-        let isGuest = model.gate.putsOwnersFirst && request.inFlight.peer.map { $0.siteName != state.me.siteName } ?? false
-        request.entrant = Entrant(
-            isGuest: isGuest, promptTokens: request.route.generatesText ? request.needs.promptTokens : 0)
-        return !request.needsSlot || model.gate.tryEnter(request.priority, rejectWhenFull: !queues, as: request.entrant)
-    }
-
-    /// Queues after `enterNow` has failed, or rejects the request. Returns nil if it got a slot.
-    ///
-    /// - Parameters:
-    ///   - queues: whether it may wait for a slot. Any request that has one may wait until a server can begin it.
-    ///   - entry: the entry site.
-    @inline(never)
-    func queue(_ request: InferenceRequest, at model: LocalModel, _ queues: Bool, from entry: String) async -> Attempt? {
-        let gate = model.gate
-        let inFlight = request.inFlight
-        var admission = request.admission(at: entry, weights: gate.settings.weights)
-        admission.waitsForSlot = queues
-        request.didQueue(in: state)
-        defer { inFlight.isQueued = false }
-        do throws(Gate.Refusal) {
-            try await gate.enter(admission, for: inFlight.cancellation)
-            return nil
-        } catch {
-            switch error {
-            case .queueFull, .late:
-                guard !queues, request.priority == .interactive else { fallthrough }
-                // A plain refusal would contradict the free slots that the site reports, and count as its failure.
-                var failure = RoutingFailure(
-                    .overloaded, status: 503, "\(model.id) is at capacity at site \(state.me.site)",
-                    retryAfterSeconds: gate.retryAfterSeconds)
-                failure.isAtCapacity = true
-                return .failed(failure)
-            case .full: return .refused(retryAfterSeconds: gate.retryAfterSeconds)
-            case .closed: return .failed(.stale("site \(state.me.site) has just released \(model.id)"))
-            case .timedOut:
-                if request.loop.now >= request.deadline { return .failed(.deadline) }
-                return .failed(
-                    RoutingFailure(
-                        .overloaded, status: 503, "no slot for \(model.id) became free at site \(state.me.site) in time",
-                        retryAfterSeconds: gate.retryAfterSeconds))
-            case .clientGone: return inFlight.cancelledAttempt()
-            }
-        }
     }
 
     /// Runs a request that holds its slot.
@@ -167,8 +114,9 @@ public final class LocalRunner: Sendable {
     private func countByGenerating(_ request: InferenceRequest, _ model: LocalModel, fields: (any ResponseSink) -> Void)
         async -> Attempt
     {
-        if model.gate.tryEnter(request.priority, rejectWhenFull: false) {
-            return await callBackend(model, Slot(of: model.gate), request, queues: false, fields: fields)
+        request.admission = model.gate.tryEnter(admissionRequest(of: request, at: model, queues: true))
+        if request.admission != nil {
+            return await callBackend(model, Slot(of: model.gate, request.admission), request, queues: false, fields: fields)
         }
         await request.sink.respond(
             status: 200, contentType: "application/json", body: #"{"input_tokens":\#(request.needs.promptTokens)}"#,
@@ -291,7 +239,6 @@ public final class LocalRunner: Sendable {
             call.prompt = await decideReuse(request, of: model, at: server)
         }
         request.beginWork(at: request.attempt.poolWork ?? model.gate.load.work)
-        request.beginPacing(at: model.gate)
         if server.hasRanks { request.chooseRank(at: server) }
         if request.isMultiple { server.multipleRequests.add(1, ordering: .relaxed) }
         let attempt = await forwarder.attempt(request, &call, fields: fields)
@@ -344,19 +291,5 @@ extension InferenceRequest {
         let client = inFlight.client
         guard let prompt, client.head.first(named: "x-data-parallel-rank", in: client.bytes) == nil else { return }
         attempt.rank = server.ranks.withLock { $0.begin(prompt) }
-    }
-
-    /// The request as a gate sees it.
-    ///
-    /// - Parameter entry: the entry site.
-    fileprivate func admission(at entry: String, weights: QueueWeights) -> AdmissionRequest {
-        var admission = AdmissionRequest(
-            priority: priority, entry: AdmissionRequest.key(entry), user: AdmissionRequest.key(user),
-            tokens: needs.promptTokens + needs.answerTokens, deadline: deadline)
-        admission.isGuest = entrant.isGuest
-        admission.promptTokens = entrant.promptTokens
-        admission.patience = patience
-        admission.weigh(site: entry, project: project, by: weights)
-        return admission
     }
 }

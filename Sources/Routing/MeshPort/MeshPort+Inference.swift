@@ -8,7 +8,7 @@ import Transport
 
 /// Inference requests from other nodes.
 extension MeshPort {
-    /// Decides admission from the head alone, and reads the body only afterwards.
+    /// Decides from the head alone whether to refuse a request, and reads the body only afterwards.
     ///
     /// - Parameter link: the link with the peer's federation, if that is another one.
     @inline(never)
@@ -113,11 +113,21 @@ extension MeshPort {
         return nil
     }
 
-    /// Takes a slot, reads the body and runs the request. Returns whether it counts against quotas.
+    /// Whether to read the body before the request waits, so that the dispatcher knows its prompt. A body that its node holds back stays there
+    /// while the request waits for a slot, and no body is read only to be refused.
+    private func readsFirst(_ request: InferenceRequest, _ model: LocalModel, queues: Bool, _ exchange: HTTPExchange) -> Bool {
+        if queues { return !exchange.request.head.expectsContinue }
+        let isGuest = model.gate.putsOwnersFirst && request.inFlight.peer?.siteName != state.me.siteName
+        return model.gate.hasSlot(for: request.priority, isGuest: isGuest, now: request.loop.now)
+    }
+
+    /// Reads the body, takes a slot and runs the request. Returns whether it counts against quotas.
     @inline(never)
     private func run(
         _ request: InferenceRequest, _ model: LocalModel, queues: Bool, from peer: NodeID, _ exchange: HTTPExchange
     ) async -> Bool {
+        let isReadFirst = readsFirst(request, model, queues: queues, exchange)
+        if isReadFirst, await !read(exchange, model, into: request) { return false }
         let since = request.loop.now
         let refused =
             local.enterNow(model, request, queues: queues)
@@ -127,12 +137,15 @@ extension MeshPort {
             await refuse(exchange, model, withoutSlot: refused)
             return false
         }
-        let slot = Slot(of: request.needsSlot ? model.gate : nil, as: request.entrant)
-        guard await read(exchange, model, into: request, queues: queues) else { return false }
+        let slot = Slot(of: model.gate, request.admission)
+        if !isReadFirst, await !readWithSlot(exchange, model, into: request, queues: queues) { return false }
+        // The entry node keeps a stream alive from now on.
+        if queues, request.isStream { try? await exchange.sendContinue() }
         if !local.crashes.log.isEmpty(now: request.loop.now) { await local.crashes.recall(request) }
         let attempt = await local.run(request, model, slot, queues: queues) {
             // The head of a stream waits for its first event, and gets the load of that time.
             if !$0.respondsWithEvents { $0.reportLoad(of: model, withWork: request.prompt != nil) }
+            request.reportWait(to: $0)
             if request.received?.isKept == true { $0.field("Meshnode-Kept", "1") }
         }
         switch attempt {
@@ -162,11 +175,20 @@ extension MeshPort {
         return state.view.mesh.isDraining(state.me) ? "draining" : nil
     }
 
-    /// Reads the body of a request that holds its slot. Returns false if the request was refused.
+    /// Reads the body of a request that holds its slot. A pool then chooses its server again, by its prompt.
     @inline(never)
-    private func read(_ exchange: HTTPExchange, _ model: LocalModel, into request: InferenceRequest, queues: Bool) async
-        -> Bool
+    private func readWithSlot(_ exchange: HTTPExchange, _ model: LocalModel, into request: InferenceRequest, queues: Bool)
+        async -> Bool
     {
+        guard await read(exchange, model, into: request) else { return false }
+        guard model.pool != nil, let refused = await local.requeue(request, at: model, queues: queues) else { return true }
+        await refuse(exchange, model, withoutSlot: refused)
+        return false
+    }
+
+    /// Returns false if the request was refused.
+    @inline(never)
+    private func read(_ exchange: HTTPExchange, _ model: LocalModel, into request: InferenceRequest) async -> Bool {
         exchange.request.user = request.user
         do throws(HTTPSyntaxError) {
             var body = try await exchange.readBody(limit: bodyLimit)
@@ -180,8 +202,6 @@ extension MeshPort {
             await refuse(exchange, model, body: error)
             return false
         }
-        // The entry node keeps a stream alive from now on.
-        if queues, request.isStream { try? await exchange.sendContinue() }
         guard request.inFlight.isEndedByBlock else { return true }
         await refuseBlocked(exchange, model)
         return false

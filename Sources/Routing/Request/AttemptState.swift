@@ -87,7 +87,8 @@ struct AttemptState {
     var requestName: String?
     /// The tracker of the server, if it is one of a pool.
     var poolWork: WorkTracker?
-    var poolPacer: Pacer?
+    /// Set if it has waited noticeably in the queue.
+    var wait: Gate.Wait?
     /// The data-parallel rank of the server that is to run it; nil if the server chooses.
     var rank: Int?
     /// Whether another server of its pool is available if this one hangs.
@@ -138,21 +139,10 @@ extension InferenceRequest {
         inFlight.beginWork(work, mayInventZero: attempt.form.route.isTranslated)
     }
 
-    /// Records that the request is sent to a server of this node, until `InFlightRequest.endWork`. Call it after `beginWork`.
-    @inline(never)
-    func beginPacing(at gate: Gate) {
-        guard route.generatesText, let pacer = attempt.poolPacer ?? gate.pacer else { return }
-        let uncached = inFlight.work?.uncachedTokens
-        let request = ServerPace.Request(
-            tokens: uncached ?? Double(needs.promptTokens), isCompared: uncached != nil, isStream: isStream,
-            isRow: priority == .batch)
-        inFlight.paced = PacedRequest(request, at: pacer, now: loop.now)
-        gate.didSend(entrant)
-    }
-
-    /// Records that another node has given the request a slot.
+    /// Records that another node has given a queued request its slot. It asks for the body of any other before that waits for a server.
     func didGetSlotAtPeer() {
-        if inFlight.isQueued { attempt.queuedUntil = loop.now }
+        guard inFlight.isQueued else { return }
+        attempt.queuedUntil = loop.now
         attempt.isAdmitted = true
         inFlight.isQueued = false
         earlyHead?.didGetSlot()

@@ -75,8 +75,6 @@ public final class InFlightRequest {
     private var mayInventZero = false
     /// The current attempt as its place's tracker knows it.
     private(set) var work: TrackedRequest?
-    /// The same as the pace of a local server knows it.
-    var paced: PacedRequest?
     /// Whether it waits in a queue, as far as this node knows.
     var isQueued = false
 
@@ -144,6 +142,13 @@ public final class InFlightRequest {
     /// Holds a slot until `releaseSlot` is called.
     func holdSlot(_ slot: consuming Slot) { self.slot = consume slot }
 
+    var holdsSlot: Bool { slot != nil }
+
+    /// Records that the request's server has read its prompt.
+    func didGetAnswer() { slot?.didGetAnswer() }
+
+    func awaitAnswerAgain() { slot?.awaitAnswerAgain() }
+
     /// - Parameter pool: the pool that `leaveServer` returns the server to.
     func setServer(_ server: InferenceServer, of pool: ServerPool? = nil) {
         (self.server, self.pool) = (server, pool)
@@ -158,7 +163,6 @@ public final class InFlightRequest {
 
     /// Releases the slot once the server has finished, so that the next request need not wait for this client to read the response.
     func releaseSlot() {
-        paced.take()?.end(now: worker.loop.now)
         leaveServer()
         slot = nil
     }
@@ -171,7 +175,6 @@ public final class InFlightRequest {
     /// Lets the place's tracker learn from the attempt. Further calls do nothing.
     @inline(never)
     func endWork() {
-        paced.take()?.end(now: worker.loop.now)
         guard let work = work.take() else { return }
         let usage = tap.reportedUsage
         let cached = mayInventZero && usage.cachedTokens == 0 ? nil : usage.cachedTokens

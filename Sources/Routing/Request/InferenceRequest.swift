@@ -1,6 +1,7 @@
 import APITypes
 import Base
 import Dialects
+import Dispatching
 import Gossip
 import LocalModels
 import Selection
@@ -60,8 +61,11 @@ public final class InferenceRequest {
     package var history = AttemptHistory()
     /// Nil until it is needed, which is only after a server has died.
     var fingerprint: RequestFingerprint?
-    /// The request as the gate of a local model knows it.
-    var entrant = Entrant()
+    /// What it has got at the gate of a local model. Nil if it needs no slot.
+    var admission: Gate.Admission?
+    /// Whether it gives way to this site's own users.
+    var isGuest = false
+    lazy var userKey = Turn.key(user)
     /// How long it is willing to wait in a queue.
     var patience = Patience.ordinary
     /// Set for a line of a batch.

@@ -26,6 +26,7 @@ extension PeerFields {
         request.needs.answerTokens = answerTokens
         if let variant { request.needs.variant = variant }
         request.priority = priority
+        request.needs.isHeavy = isHeavy
         request.patience = patience
         request.project = user?.project
         request.attempt.isContinuation = continues
@@ -38,6 +39,7 @@ extension PeerFields {
     static func write(_ request: InferenceRequest, queues: Bool, to connection: HTTPClientConnection) {
         connection.field("Meshnode-Admission", queues ? "queue" : "refuse")
         if request.priority != .interactive { connection.field("Meshnode-Priority", request.priority.rawValue) }
+        if request.needs.isHeavy { connection.field("Meshnode-Lane", "heavy") }
         if request.patience != .ordinary { connection.field("Meshnode-Wait", request.patience.rawValue) }
         connection.field("Meshnode-Tokens", tokens(request.needs.promptTokens, request.needs.answerTokens))
         if let left = secondsLeft(request.deadline, now: connection.stream.now) {

@@ -1,5 +1,7 @@
 import APITypes
+import Base
 import CLinux
+import Dispatching
 import Gossip
 import LocalModels
 import Selection
@@ -60,7 +62,7 @@ public final class Router: Sendable {
         defer {
             request.earlyHead = nil
             if request.heartbeat != nil { request.stopHeartbeat() }
-            request.inFlight.end()
+            end(request, at: routes)
         }
         let ticket = routes.isScaled ? demand.begin(request, routes) : nil
         var failure = await tryCandidates(request, routes, &progress, fields)
@@ -91,6 +93,10 @@ public final class Router: Sendable {
     private func begin(_ request: InferenceRequest, at routes: ModelRoutes) -> RequestProgress {
         state.policies.apply(to: &request.needs, model: routes.id)
         request.decidePatience()
+        if request.priority == .interactive {
+            let user = request.userKey
+            request.needs.isHeavy = state.heavyUsers.withLock { $0.begin(model: routes.key, user: user, name: request.user) }
+        }
         if !request.mayWait, request.priority == .batch, request.needs.policy == .best {
             request.needs.policy = .spread
             request.needs.followsCaches = true
@@ -105,6 +111,14 @@ public final class Router: Sendable {
         )
         state.retries.recordStart()
         return progress
+    }
+
+    @inline(never)
+    private func end(_ request: InferenceRequest, at routes: ModelRoutes) {
+        request.inFlight.end()
+        guard request.priority == .interactive else { return }
+        let user = request.userKey
+        state.heavyUsers.withLock { $0.end(model: routes.key, user: user, wasHeavy: request.needs.isHeavy) }
     }
 
     /// The candidate and options of one attempt.
@@ -139,7 +153,10 @@ public final class Router: Sendable {
                 if case .ended(let failure) = await tryDirectly(request, routes, &progress, fields) { return failure }
                 return progress.lastFailure ?? boundVariantFailure(routes, request) ?? noCandidateFailure(routes, request)
             }
-            func withOrigin(_ sink: any ResponseSink) { fields(sink, plan.origin(now: request.loop.now)) }
+            func withOrigin(_ sink: any ResponseSink) {
+                fields(sink, plan.origin(now: request.loop.now))
+                request.reportWait(to: sink)
+            }
             let attempt =
                 switch routes.targets[plan.index] {
                 case .local(let model): await local.admitAndRun(request, model, queues: plan.queues, fields: withOrigin)
@@ -176,7 +193,7 @@ public final class Router: Sendable {
         let (now, random) = (request.loop.now, state.random(request.worker))
         let step = progress.slot.trail.next(
             &progress.attemptPlan, state.choice, for: request.needs, prompt: request.prompt,
-            pool: routes.poolOutlook(for: request.prompt, request.needs, now: now), now: now, random: &random.generator)
+            pool: routes.homeOutlook(for: request.prompt, request.needs, request.priority, now: now), now: now, random: &random.generator)
         guard let step else { return nil }
         let expectation = request.prompt == nil ? nil : progress.slot.trail.expectation(state.choice)
         if recorder.isTracing { request.trace?.beginAttempt(progress.receipt) }

@@ -1,5 +1,6 @@
 import Base
 import Gossip
+import LocalModels
 import Selection
 
 /// What would become of a request, found out without sending it.
@@ -19,7 +20,7 @@ extension MeshState {
         // A prompt without text is cached nowhere.
         let prompt = PromptPrefixes(PromptPrefixes.Builder(for: prefixes), tokens: needs.contextTokens)
         let step = trail.next(
-            &attemptPlan, choice, for: needs, prompt: prompt, pool: routes.poolOutlook(for: prompt, needs, now: now),
+            &attemptPlan, choice, for: needs, prompt: prompt, pool: routes.homeOutlook(for: prompt, needs, .interactive, now: now),
             now: now, random: &random)
         return (step, trail.candidateSnapshots(choice))
     }

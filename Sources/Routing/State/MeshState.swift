@@ -1,6 +1,7 @@
 import APITypes
 import Base
 import CLinux
+import Dispatching
 import Gossip
 import LocalModels
 import Scaling
@@ -18,6 +19,8 @@ public final class MeshState: Sendable {
     /// The quota rules, if any.
     public let quotas: QuotaRules?
     let prefixes = PrefixIndex()
+    /// Counts the open requests of this node's own users.
+    let heavyUsers = Locked(HeavyUsers())
     public let groupConversations = GroupConversations()
     /// Statistics of users' response lengths.
     public let lengths = ResponseLengthTable()
@@ -73,6 +76,16 @@ public final class MeshState: Sendable {
     }
 
     public func isBlocked(model: String) -> Bool { blocks.current?.model(model, nowSeconds: wallSeconds()) != nil }
+
+    /// The users of this node who are treated as heavy now; nil if there are none.
+    package var heavyUserList: [HeavyUser]? {
+        let users = heavyUsers.withLock { $0.all }
+        guard !users.isEmpty else { return nil }
+        let models = Dictionary(view.routes.values.map { ($0.key, $0.id) }) { first, _ in first }
+        return users.compactMap { user in
+            models[user.model].map { HeavyUser(user: user.name, model: $0, requests: user.requests) }
+        }
+    }
 
     /// Hashes a request's prompt, unless its only server is idle.
     public func indexPrompt(of request: InferenceRequest, _ scan: InferenceBody, at routes: ModelRoutes) {

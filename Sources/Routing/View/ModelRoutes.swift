@@ -1,3 +1,4 @@
+import Dispatching
 import Gossip
 import LocalModels
 import Selection
@@ -14,6 +15,8 @@ public enum RouteTarget: Sendable {
 public final class ModelRoutes: Sendable {
     /// The model's ID in the catalog. The requested name may be an alias.
     public let id: String
+    /// The same as a `Turn.key`.
+    let key: UInt64
     public let candidates: [Candidate]
     public let targets: [RouteTarget]
     /// Endpoints that may be used directly while their site's nodes are down.
@@ -39,6 +42,7 @@ public final class ModelRoutes: Sendable {
         hasRetiredOffers: Bool = false
     ) {
         self.id = id
+        key = Turn.key(id)
         self.candidates = candidates
         self.targets = targets
         self.directs = directs
@@ -55,7 +59,7 @@ public final class ModelRoutes: Sendable {
     }
 
     /// Whether prompts are hashed and their work is tracked: if more than one server or rank may run a request, or if the only one is busy, so that its
-    /// pace must know what it has cached.
+    /// dispatcher must know what it has cached.
     var tracksWork: Bool {
         if candidates.count > 1 { return true }
         guard let model = local else { return false }
@@ -67,11 +71,14 @@ public final class ModelRoutes: Sendable {
         return model.gate.settings.paces && model.gate.load.isShared
     }
 
-    /// What a prompt would meet in the local model's pool. Nil if there is no pool or no prompt.
-    func poolOutlook(for prompt: PromptPrefixes?, _ needs: RequestNeeds, now: UInt64) -> Outlook? {
-        guard let prompt, let local, let pool = local.pool else { return nil }
-        let request = ServerPool.Request(for: local, prompt: prompt, needs: needs, seconds: 0)
-        return pool.outlook(for: request, now: now)
+    /// What a prompt would meet at the server that the local model would give it. Nil if there is no prompt, or no other site to compare.
+    func homeOutlook(for prompt: PromptPrefixes?, _ needs: RequestNeeds, _ priority: Priority, now: UInt64) -> Outlook? {
+        guard let prompt, let local, candidates.count > 1 || local.pool != nil else { return nil }
+        var request = DispatchRequest(lane: Lane(priority, needs))
+        request.prompt = prompt
+        request.promptTokens = needs.promptTokens
+        if local.pool != nil { request.needs = ServerNeeds(needs, of: local, seconds: 0) }
+        return local.gate.outlook(for: request, now: now)
     }
 
     /// A candidate's load as operators see it. Like other nodes' reports, it includes the requests that bypass the node.

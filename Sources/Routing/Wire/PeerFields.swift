@@ -24,6 +24,8 @@ struct PeerFields: Equatable {
     var user = ""
     var mayQueue = false
     var priority = Priority.interactive
+    /// Whether the entry node treats the user as heavy.
+    var isHeavy = false
     var patience = Patience.ordinary
     /// Estimated token counts.
     var promptTokens = 0
@@ -45,7 +47,7 @@ struct PeerFields: Equatable {
 
     private enum Name: UInt8 {
         case model, requestID, user, admission, priority, tokens, deadline, identity, continues, keep, base, history, filled
-        case variant, wait, stay
+        case variant, wait, stay, lane
 
         init?(_ text: UnsafeRawBufferPointer) {
             guard text.count > 9 else { return nil }
@@ -67,6 +69,7 @@ struct PeerFields: Equatable {
             case UInt8(ascii: "v"): self = .variant
             case UInt8(ascii: "w"): self = .wait
             case UInt8(ascii: "s"): self = .stay
+            case UInt8(ascii: "l"): self = .lane
             default: return nil
             }
             guard equalsFolded(text, self.text) else { return nil }
@@ -90,17 +93,18 @@ struct PeerFields: Equatable {
             case .variant: "meshnode-variant"
             case .wait: "meshnode-wait"
             case .stay: "meshnode-stay"
+            case .lane: "meshnode-lane"
             }
         }
     }
 
     /// - Throws: if a header appears twice or has an invalid value.
     init(_ head: borrowing HTTPHead, in bytes: UnsafeRawBufferPointer) throws(PeerFieldError) {
-        var seen: UInt16 = 0
+        var seen: UInt32 = 0
         for field in head.fields where field.name == .meshnode {
             let text = UnsafeRawBufferPointer(rebasing: bytes[field.nameRange])
             guard let name = Name(text) else { continue }
-            let bit: UInt16 = 1 << name.rawValue
+            let bit: UInt32 = 1 << name.rawValue
             guard seen & bit == 0 else { throw PeerFieldError(reason: "\(name.text) appears twice") }
             seen |= bit
             try take(name, UnsafeRawBufferPointer(rebasing: bytes[field.valueRange]))
@@ -111,6 +115,9 @@ struct PeerFields: Equatable {
         switch name {
         case .identity: break
         case .stay: mustStay = true
+        case .lane:
+            guard MeshWire.equal(value, "heavy") else { throw invalid(name, "heavy") }
+            isHeavy = true
         case .model: model = try text(value, name)
         case .requestID: requestID = RequestID(utf8: try bounded(value, name))
         case .user: user = try text(value, name)

@@ -1,4 +1,5 @@
 import Base
+import Dispatching
 import Gossip
 import LocalModels
 import Routing
@@ -59,6 +60,8 @@ final class HealthPoller: Sendable {
     /// Polls until `stop`.
     func start(on worker: Worker) {
         worker.spawn { context in await self.watch(context, on: worker) }
+        let loads = LoadPoller(server: server, models: models, timeout: timeout)
+        worker.spawn { context in await loads.run(context) { self.isFinished } }
     }
 
     /// Whether it polls exactly these models at this server, and follows its list under these URLs.
@@ -219,8 +222,8 @@ final class HealthPoller: Sendable {
             let (observation, load) = (report.observation(of: model.upstreamModel), report.load(of: model.upstreamModel))
             if model.observe(observation, load: (load.running ?? 0, load.waiting ?? 0), of: server) { hasChanged = true }
             let ownRequests = report.hasOwnLoad(model.upstreamModel) ? server.requestCount(of: [model]) : allRequests
-            server.apply(ServerPace.Report(load), ownRequests: ownRequests, to: model, isUp: report.isUp, now: now)
-            model.work(at: server)?.setServerCount(report.size(of: model.upstreamModel).servers ?? 1)
+            let size = report.size(of: model.upstreamModel).servers ?? 1
+            server.applyCheck(ServerMetrics(load), ownRequests: ownRequests, size: size, to: model, isUp: report.isUp)
             if !isRetired.load(ordering: .relaxed) { model.runMaintenance() }
         }
         server.observe(tokenCount: report.load.tokenCount, now: now)
@@ -228,13 +231,5 @@ final class HealthPoller: Sendable {
         let counts = report.load.running.flatMap { running in report.load.waiting.map { (running, $0) } }
         server.measureLimit(counts, of: models, size: report.size, interval: interval, now: now)
         return hasChanged
-    }
-}
-
-extension ServerPace.Report {
-    /// Nil if the server does not report its queue.
-    fileprivate init?(_ load: ServerLoad) {
-        guard let running = load.running, let waiting = load.waiting else { return nil }
-        self.init(running: running, waiting: waiting, memoryShare: load.memoryShare)
     }
 }

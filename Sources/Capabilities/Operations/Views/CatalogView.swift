@@ -33,7 +33,9 @@ extension OperationsCapability {
         let sites = view.mesh.nodes.map {
             LoadResponse.Site($0, isSelf: $0.id == meshState.me, models: loads(of: $0, in: view), now: now)
         }
-        await call.respond(LoadResponse(sites: sites))
+        var response = LoadResponse(sites: sites)
+        response.heavyUsers = meshState.heavyUserList
+        await call.respond(response)
     }
 
     private func loads(of node: NodeView, in view: RoutingView) -> [LoadResponse.Model] {

@@ -24,6 +24,7 @@ extension OperationsCapability {
             federation: api.settings.federation, me: meshState.me, mesh: view.mesh, linked: view.linked, now: now
         ) { models(of: $0, in: view) }
         topology.federationLinks = meshState.federationLinks.statuses.map { describe($0, in: view) }
+        topology.heavyUsers = meshState.heavyUserList
         topology.links = view.mesh.nodes.filter { $0.id != meshState.me }.map { link(to: $0, now: now) }
         return topology
     }

@@ -45,13 +45,15 @@ struct TopFrame: Encodable, Equatable, Sendable {
     /// The rows: failing ones first, then the busiest.
     var rows: [Row]
     var findings: [Finding] = []
+    var heavyUsers: [HeavyUser]?
     /// The models whose slots are another's.
     private var adapters: Set<String> = []
 
-    private enum CodingKeys: CodingKey { case rows, findings }
+    private enum CodingKeys: CodingKey { case rows, findings, heavyUsers }
 
     /// - Parameter before: an earlier sample of the same node.
     init(_ before: TopSample, _ now: TopSample) {
+        heavyUsers = now.load.heavyUsers
         let seconds = max(now.at - before.at, 0.001)
         var rows: [TopSample.ModelSite: Row] = [:]
         func row(_ key: TopSample.ModelSite) -> Row {
@@ -119,6 +121,7 @@ struct TopFrame: Encodable, Equatable, Sendable {
         if findings.count > Self.maxFindingsShown {
             worst += "      and \(findings.count - Self.maxFindingsShown) more: meshnode status\n"
         }
+        worst += (heavyUsers ?? []).lines.map { "      \($0)\n" }.joined()
         func lines(_ text: String) -> [String] { text.split(separator: "\n").map(String.init) }
         return head.wrapped(at: Width.columns).map { palette.paint($0, .strong) } + lines(worst) + [""]
             + lines(table.text(palette))

@@ -131,6 +131,7 @@ package struct LoadResponse: Codable, Sendable {
 
     @Time var at = Timestamp.now
     package var sites: [Site]
+    @Omitted package var heavyUsers: [HeavyUser]?
 
     package init(sites: [Site]) { self.sites = sites }
 }

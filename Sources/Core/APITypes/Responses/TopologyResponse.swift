@@ -87,7 +87,7 @@ package struct TopologyResponse: Codable, Sendable {
     private enum CodingKeys: String, CodingKey {
         case federation
         case responder = "self"
-        case at, sites, linked, federationLinks, links
+        case at, sites, linked, federationLinks, links, heavyUsers
     }
 
     package var federation: String
@@ -97,6 +97,7 @@ package struct TopologyResponse: Codable, Sendable {
     package var sites: [Site]
     var linked: [Linked]
     package var federationLinks: [FederationLink] = []
+    @Omitted package var heavyUsers: [HeavyUser]?
     package var links: [Link] = []
 }
 

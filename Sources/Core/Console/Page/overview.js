@@ -16,6 +16,7 @@ import { OUTCOMES, SHORT_REASONS, outcomeKind } from "./words.js";
 const MAX_ROWS = 12;
 const MAX_REQUESTS = 10;
 const MAX_FINDINGS = 8;
+const MAX_HEAVY_USERS = 3;
 
 function headline(findings) {
     if (!findings) return "Checking the nodes";
@@ -34,6 +35,9 @@ const problemList = (findings, limit) => [
     findingList(findings.slice(0, limit)),
     findings.length > limit && h("p", {}, link("#/?all", `and ${findings.length - limit} less severe`)),
 ];
+
+const heavyUserNotices = mesh => (mesh.heavyUsers ?? []).slice(0, MAX_HEAVY_USERS).map(({ user, model, requests }) =>
+    h("p", { class: "muted" }, `Heavy user: ${user} has ${plural(requests, "request")} open for ${model}. Other users go first.`));
 
 function modelSection(mesh) {
     const all = bySeverity(mesh);
@@ -71,6 +75,7 @@ export const overview = {
             h("h1", { tabindex: -1 }, headline(store.findings)),
             h("p", { class: "lead" }, summary(mesh)),
             maintenanceNotices(mesh),
+            heavyUserNotices(mesh),
             problemList(store.findings ?? [], query.has("all") ? Infinity : MAX_FINDINGS),
             h("div", { class: "beside" },
                 h("div", {}, section("Mesh as seen from this node", map(), legend()), modelSection(mesh)),

@@ -42,7 +42,7 @@ export const bar = (share, variant = "") => h("span", {
 
 const WAIT_CAUSES = new Map([
     ["slots", " for a slot"], ["prompts", " behind unread prompts"], ["memory", " for KV memory"], ["batch", " as batch rows"],
-    ["server", " in the server's queue"],
+    ["heavy", " as a heavy user's"], ["cache", " for their cache"], ["server", " in the server's queue"],
 ]);
 
 /** Busy slots out of the total, and why further requests wait. */

@@ -1,5 +1,6 @@
 import Base
 import CLinux
+import Dispatching
 import Gossip
 
 extension Gate {
@@ -15,15 +16,13 @@ extension Gate {
     public var snapshot: AdmissionState {
         let now = mesh_monotonic_ns()
         return state.withLock { state in
-            let isFree = state.hasRoom && state.queue.isEmpty
-            let newRequest = AdmissionRequest(entry: 0, user: 0)
+            let isFree = state.hasRoom && state.dispatcher.queue.count == 0
+            let position = state.dispatcher.queue.countAhead(of: DispatchRequest()) + 1
             return AdmissionState(
                 configuredSlots: state.cap, slots: state.slots, running: state.running,
-                interactive: state.queue.count(.interactive) + state.guestQueue.count(.interactive),
-                batch: state.queue.count(.batch) + state.guestQueue.count(.batch),
-                expectedSeconds: isFree
-                    ? 0 : state.rate.seconds(for: state.queue.ahead(of: newRequest) + 1, slots: state.slots, now: now),
-                waitCause: state.waitCause, statistics: state.statistics)
+                interactive: state.interactiveQueued, batch: state.waiting - state.interactiveQueued,
+                expectedSeconds: isFree ? 0 : state.rate.seconds(for: position, slots: state.slots, now: now),
+                waitCause: state.dispatcher.waitCause(now: now.dispatchSeconds), statistics: state.statistics)
         }
     }
 }

@@ -1,14 +1,15 @@
 import Base
 import CLinux
+import Dispatching
+import Gossip
 import Scaling
 import Selection
 import ServerProfiles
 import Synchronization
 import Transport
 
-/// Node-wide admission control for one model's backend: its slots and the queue in front of them. This is the only place that decides whether a
-/// request runs here now: when it has a slot, and a server can begin it soon. It rejects without queueing if the caller prefers another node,
-/// the queue is full, or the request would time out.
+/// Node-wide admission control for one model's backend. It runs the model's `Dispatcher` under a lock and with a clock, and lets requests wait
+/// for its decisions. It rejects without queueing if the caller prefers another node, the queue is full, or the request would time out.
 public final class Gate: Sendable {
     public enum Refusal: String, Error, Sendable, CaseIterable {
         /// No slot is free, and the caller does not want to wait.
@@ -25,7 +26,7 @@ public final class Gate: Sendable {
     }
 
     public let settings: Settings
-    /// Whether `GateState.reserve` is set, without the lock.
+    /// Whether `Dispatcher.reserve` is set, without the lock.
     private let hasReserve = Atomic(false)
     let state: Locked<GateState>
     private let predecessor = Locked<Gate?>(nil)
@@ -33,21 +34,19 @@ public final class Gate: Sendable {
     public let speed = GenerationSpeed()
     /// The load that route selection reads. Updated with every change of state.
     public let load: LiveLoad
-    /// The pace of its server. Nil if there is none, or if it has a pool, whose servers each have their own.
-    package let pacer: Pacer?
 
     /// - Parameter slots: the concurrency limit, or nil if it is not known yet.
     public init(slots: Int?, settings: Settings = Settings(), load: LiveLoad = LiveLoad(), hasPool: Bool = false) {
         self.settings = settings
         self.load = load
-        var queue = FairQueue<QueuedRequest>.Settings()
-        queue.capacity = settings.queueLimit
-        queue.batchShare = settings.batchShare
+        var rules = Dispatcher.Settings()
+        rules.queueLimit = settings.queueLimit
+        rules.batchShare = settings.batchShare
+        rules.countsPrompts = settings.paces
         let isMeasured = settings.feedback == .on || settings.feedback == .whereUnknown && slots == nil
         let cap = slots ?? (isMeasured ? settings.mostSlots : settings.assumedSlots)
-        var initial = GateState(cap: cap, isCapAssumed: slots == nil, isMeasured: isMeasured, queue: queue)
-        pacer = hasPool ? nil : settings.makePacer(work: load.work)
-        if let pacer { initial.pace.pacers = [pacer] }
+        var initial = GateState(cap: cap, isCapAssumed: slots == nil, isMeasured: isMeasured, rules)
+        if !hasPool, settings.paces { initial.dispatcher.offer(ServerOffer(), at: Self.onlyServer, work: load.work) }
         state = Locked(initial)
         state.withLock { report($0) }
         setLending(settings.isLending)
@@ -58,7 +57,10 @@ public final class Gate: Sendable {
     /// A site that starts servers for others puts its own users first, even without a configured reserve.
     func setLending(_ isLending: Bool) {
         let isWanted = isLending || settings.reserve != nil
-        state.withLock { $0.reserve = isWanted ? $0.reserve ?? OwnerReserve(share: settings.reserve ?? 0) : nil }
+        state.withLock { state in
+            let reserve = state.dispatcher.reserve ?? OwnerReserve(share: settings.reserve ?? 0)
+            state.dispatcher.reserve = isWanted ? reserve : nil
+        }
         hasReserve.store(isWanted, ordering: .relaxed)
     }
 
@@ -86,9 +88,6 @@ public final class Gate: Sendable {
     /// - Parameter limit: nil unless the server has lately answered 429.
     func setThrottledLimit(_ limit: Int?) { change { $0.throttled = limit ?? .max } }
 
-    /// - Parameter pacers: those of its pool's servers that take requests.
-    func setPacers(_ pacers: [Pacer]) { state.withLock { $0.pace.pacers = pacers } }
-
     struct Demand {
         var running = 0
         var queued = 0
@@ -100,24 +99,32 @@ public final class Gate: Sendable {
     func takeDemand() -> Demand {
         state.withLock { state in
             defer { state.wasFull = false }
-            let isFull = state.waiting > 0 && !state.hasSlotToWaitIn(.interactive, isGuest: false, now: 0)
+            let isFull = state.waiting > 0 && !state.hasSlotToWaitIn(isRow: false, isGuest: false, now: 0)
             return Demand(running: state.running, queued: state.waiting, wasFull: state.wasFull || isFull)
         }
     }
 
-    /// Applies a change to the concurrency limit and admits queued requests up to it.
+    /// Applies a change to the concurrency limit.
     private func change(_ body: (inout GateState) -> Void) {
-        let now = mesh_monotonic_ns()
-        let admitted: [QueuedRequest] = state.withLock { state in
-            let before = state.slots
+        update { state, _ in
             body(&state)
-            guard state.slots != before else { return [] }
-            let admitted = state.admitQueued(now: now)
+            state.applyLimit()
+        }
+    }
+
+    /// Applies an event, and wakes the requests that can be sent after it.
+    @inline(__always)
+    func update<Result: Sendable>(_ event: (inout GateState, _ now: UInt64) -> Result) -> Result {
+        let now = mesh_monotonic_ns()
+        let (result, woken) = state.withLock { state in
+            let result = event(&state, now)
+            let woken = state.dispatch(now: now)
             state.rate.capacityChanged(isFull: !state.hasRoom || state.waiting > 0, now: now)
             report(state)
-            return admitted
+            return (result, woken)
         }
-        wake(admitted)
+        for waiter in woken { waiter.grant() }
+        return result
     }
 
     /// How long after an interactive request the model counts as in interactive use.
@@ -125,182 +132,165 @@ public final class Gate: Sendable {
     /// One in this many slots, and at least one, is reserved for interactive requests.
     static let reservedSlotDivisor = 8
 
-    /// Takes a slot if one is free, the queue is empty, and a server can begin the request. Each success must be balanced by one `leave`.
+    // MARK: Entering and leaving
+
+    /// Takes a slot and a server, unless the request has to wait. Each result must become one `Slot`.
     ///
-    /// - Parameters:
-    ///   - priority: a batch request leaves some slots free while the model is in interactive use.
-    ///   - rejectWhenFull: whether the caller tries another node if there is no slot, instead of queueing.
-    public func tryEnter(_ priority: Priority = .interactive, rejectWhenFull: Bool = true, as entrant: Entrant = Entrant())
-        -> Bool
-    {
-        let now = mesh_monotonic_ns()
-        return state.withLock { state in
-            if priority == .interactive { state.interactiveAt = now }
-            let hasRoom = priority == .batch && rejectWhenFull ? state.hasRoomForBatch(now: now) : state.hasRoom
-            let mayEnter =
-                hasRoom && state.isNext(isGuest: entrant.isGuest, priority, now: now) && state.canBegin(priority, now: now)
-            let isFull = !mayEnter && !state.hasSlotToWaitIn(priority, isGuest: entrant.isGuest, now: now)
-            if putsOwnersFirst, !entrant.isGuest, priority == .interactive { state.noteOwner(isBlocked: isFull, now: now) }
+    /// A batch request that does not wait for a slot leaves some free while the model is in interactive use.
+    package func tryEnter(_ request: AdmissionRequest) -> Admission? {
+        update { state, now in
+            if !request.isRow { state.interactiveAt = now }
+            let isReserved = request.isRow && !request.waitsForSlot && state.running >= state.slotsForBatch(now: now)
+            let admission = isReserved ? nil : start(request, &state, now: now)
+            let isFull = admission == nil && !state.hasSlotToWaitIn(request, now: now)
+            if putsOwnersFirst, !request.dispatch.isGuest, !request.isRow { state.noteOwner(isBlocked: isFull, now: now) }
             if isFull {
                 state.wasFull = true
-                if rejectWhenFull { state.statistics.refused[.full, default: 0] += 1 }
+                if !request.waitsForSlot { state.statistics.refused[.full, default: 0] += 1 }
             }
-            if mayEnter { enter(&state, entrant, now: now) }
-            return mayEnter
+            return admission
         }
     }
 
-    private func enter(_ state: inout GateState, _ entrant: Entrant, now: UInt64) {
-        state.occupy(entrant, now: now)
+    private func start(_ request: AdmissionRequest, _ state: inout GateState, now: UInt64) -> Admission? {
+        guard !state.isClosed, let ticket = state.dispatcher.start(dispatchRequest(request, now: now), now: now.dispatchSeconds),
+            let grant = state.dispatcher.grant(of: ticket)
+        else { return nil }
         state.statistics.admittedImmediately += 1
-        if !state.hasRoom { state.rate.becameFull(now: now) }
-        report(state)
+        return Admission(ticket: ticket, grant: grant)
     }
 
-    /// Records that a request which has entered is now sent to its server, whose pace counts it from here on.
-    package func didSend(_ entrant: Entrant) { state.withLock { $0.pace.didSend(tokens: entrant.promptTokens) } }
+    private func dispatchRequest(_ request: AdmissionRequest, now: UInt64) -> DispatchRequest {
+        var dispatch = request.dispatch
+        dispatch.givesUpAt = request.waitLimit(written: settings.queueNanoseconds, now: now).dispatchSeconds
+        return dispatch
+    }
 
-    /// Takes a slot after `tryEnter` has failed. The request waits until its deadline or the queue timeout, whichever comes first.
-    public func enter(_ request: AdmissionRequest, for client: RequestCancellation) async throws(Refusal) {
+    /// Whether a request would get a slot now, though it may have to wait for a server.
+    package func hasSlot(for priority: Priority, isGuest: Bool, now: UInt64) -> Bool {
+        state.withLock { $0.hasSlotToWaitIn(isRow: priority == .batch, isGuest: isGuest, now: now) }
+    }
+
+    /// The time that a request has spent in the queue, and why it had to join that.
+    package struct Wait: Sendable {
+        package let seconds: Double
+        package let cause: WaitCause
+    }
+
+    /// Takes a slot and a server after `tryEnter` has failed. The request waits until its deadline or the queue timeout.
+    package func enter(_ request: AdmissionRequest, for client: RequestCancellation) async throws(Refusal) -> (
+        admission: Admission, wait: Wait?
+    ) {
         let startedAt = client.loop.now
-        switch step(request, now: startedAt) {
-        case .entered: return
+        let waiter = OneShotWaiter()
+        switch update({ state, _ in step(request, waiter, &state, now: startedAt) }) {
+        case .entered(let admission): return (admission, nil)
         case .refused(let refusal): throw refusal
-        case .wait(let wait):
-            defer { if request.priority == .interactive { interactiveLeftQueue(isGuest: request.isGuest) } }
-            wait.displaced?.waiter.grant()
-            if wait.startsPolling { pollServers() }
-            // Batch rows that wait for a server do not hold up an interactive request that one can begin.
-            if settings.paces { admitQueued() }
-            switch await wait.queued.waiter.wait(for: client, deadline: wait.limit) {
-            case .granted where wait.queued.isDisplaced.load(ordering: .relaxed):
-                throw abandon(wait.ticket, isGuest: request.isGuest, .queueFull)
-            case .granted: entered(after: client.loop.now &- startedAt)
-            case .timedOut:
-                let isRowWithSlot = request.priority == .batch && !request.waitsForSlot
-                throw abandon(wait.ticket, isGuest: request.isGuest, isRowWithSlot ? .full : .timedOut)
-            case .clientGone: throw abandon(wait.ticket, isGuest: request.isGuest, .clientGone)
+        case .queued(let ticket, let cause):
+            do throws(Refusal) {
+                let admission = try await awaitGrant(ticket, waiter, request, for: client)
+                let wait = Wait(seconds: (client.loop.now &- startedAt).dispatchSeconds, cause: cause)
+                state.withLock { $0.statistics.waited.add(wait.seconds) }
+                return (admission, wait)
+            } catch {
+                state.withLock { $0.statistics.refused[error, default: 0] += 1 }
+                leave(ticket)
+                throw error
             }
         }
     }
 
-    private struct Wait {
-        let queued: QueuedRequest
-        let ticket: FairQueue<QueuedRequest>.Ticket
-        /// In monotonic nanoseconds.
-        let limit: UInt64
-        /// The request whose place it has taken.
-        let displaced: QueuedRequest?
-        let startsPolling: Bool
+    /// Takes a slot again for a retry, even if none is free. The result must become one `Slot`.
+    package func readmit(_ request: DispatchRequest) -> Admission {
+        update { state, _ in Admission(ticket: state.dispatcher.readmit(request), grant: Dispatcher.Grant()) }
+    }
+
+    /// Waits for another server. The request keeps its slot, also if that fails.
+    package func reenter(_ admission: Admission, as request: AdmissionRequest, for client: RequestCancellation)
+        async throws(Refusal) -> Admission
+    {
+        let waiter = OneShotWaiter()
+        update { state, now in
+            state.dispatcher.requeue(admission.ticket, as: dispatchRequest(request, now: now))
+            state.waiters[admission.ticket] = waiter
+        }
+        return try await awaitGrant(admission.ticket, waiter, request, for: client)
     }
 
     private enum Step {
-        case entered
-        case wait(Wait)
+        case entered(Admission)
+        case queued(Dispatcher.Ticket, WaitCause)
         case refused(Refusal)
     }
 
-    private func step(_ request: AdmissionRequest, now: UInt64) -> Step {
-        state.withLock { state in
-            func refuse(_ refusal: Refusal, _ state: inout GateState) -> Step {
-                state.statistics.refused[refusal, default: 0] += 1
-                return .refused(refusal)
-            }
-            if state.isClosed { return refuse(.closed, &state) }
-            // `tryEnter` has counted this refusal.
-            guard request.waitsForSlot || state.hasSlotToWaitIn(request.priority, isGuest: request.isGuest, now: now) else {
-                return .refused(.full)
-            }
-            // An owner's batch request that queued behind a free slot might never be woken.
-            if state.hasRoom, state.isNext(isGuest: request.isGuest, .interactive, now: now),
-                state.canBegin(request.priority, now: now)
-            {
-                enter(&state, request.entrant, now: now)
-                return .entered
-            }
-            let limit = state.waitLimit(of: request, written: settings.queueNanoseconds, now: now)
-            if settings.rejectsLate, state.isLate(request, limit: limit, now: now) { return refuse(.late, &state) }
-            let queued = QueuedRequest(request.entrant)
-            guard let (ticket, displaced) = state.enqueue(queued, request) else { return refuse(.queueFull, &state) }
-            displaced?.isDisplaced.store(true, ordering: .relaxed)
-            if request.priority == .interactive {
-                if state.interactiveQueued == 0 { state.interactiveQueuedSince = now }
-                state.interactiveQueued += 1
-                if request.isGuest { state.interactiveGuestsQueued += 1 }
-            }
-            let startsPolling = settings.paces && !state.isPolling
-            if startsPolling { state.isPolling = true }
-            report(state)
-            return .wait(
-                Wait(queued: queued, ticket: ticket, limit: limit, displaced: displaced, startsPolling: startsPolling))
+    private func step(_ request: AdmissionRequest, _ waiter: OneShotWaiter, _ state: inout GateState, now: UInt64) -> Step {
+        func refuse(_ refusal: Refusal, _ state: inout GateState) -> Step {
+            state.statistics.refused[refusal, default: 0] += 1
+            return .refused(refusal)
+        }
+        if state.isClosed { return refuse(.closed, &state) }
+        // `tryEnter` has counted this refusal.
+        guard request.waitsForSlot || state.hasSlotToWaitIn(request, now: now) else { return .refused(.full) }
+        if let admission = start(request, &state, now: now) { return .entered(admission) }
+        let limit = request.waitLimit(written: settings.queueNanoseconds, now: now)
+        if settings.rejectsLate, state.isLate(request, limit: limit, now: now) { return refuse(.late, &state) }
+        if state.interactiveQueued == 0 { state.interactiveQueuedSince = now }
+        let dispatch = dispatchRequest(request, now: now)
+        guard let (ticket, displaced) = state.dispatcher.enqueue(dispatch) else { return refuse(.queueFull, &state) }
+        if let displaced { state.waiters.removeValue(forKey: displaced)?.grant() }
+        state.waiters[ticket] = waiter
+        return .queued(ticket, state.dispatcher.waitCause(of: dispatch, now: now.dispatchSeconds))
+    }
+
+    private func awaitGrant(
+        _ ticket: Dispatcher.Ticket, _ waiter: OneShotWaiter, _ request: AdmissionRequest, for client: RequestCancellation
+    ) async throws(Refusal) -> Admission {
+        startTicking()
+        let limit = request.waitLimit(written: settings.queueNanoseconds, now: client.loop.now)
+        switch await waiter.wait(for: client, deadline: limit) {
+        case .granted:
+            guard let grant = state.withLock({ $0.dispatcher.grant(of: ticket) }) else { throw .queueFull }
+            return Admission(ticket: ticket, grant: grant)
+        case .timedOut: throw request.isRow && !request.waitsForSlot ? .full : .timedOut
+        case .clientGone: throw .clientGone
         }
     }
 
-    /// A server gets room as time passes, so somebody must look while requests wait. The interval is short beside its queue.
-    private static let pollInterval = Duration.milliseconds(15)
+    /// Some waits end with time, so the dispatcher must look this often. It is short beside a server's queue.
+    private static let tickInterval = Duration.milliseconds(25)
 
-    private func pollServers() {
-        Task {
-            repeat {
-                try? await Task.sleep(for: Self.pollInterval)
-                admitQueued()
-            } while continuesPolling()
+    private func startTicking() {
+        let isDue = state.withLock { state in
+            guard !state.isTicking, state.dispatcher.isAwaited else { return false }
+            state.isTicking = true
+            return true
+        }
+        guard isDue else { return }
+        Task { repeat { try? await Task.sleep(for: Self.tickInterval) } while tick() }
+    }
+
+    /// - Returns: whether requests still wait.
+    private func tick() -> Bool {
+        update { state, now in
+            state.publishQueue(now: now)
+            state.isTicking = state.dispatcher.isAwaited
+            return state.isTicking
         }
     }
 
-    private func continuesPolling() -> Bool {
-        state.withLock { state in
-            state.isPolling = state.waiting > 0
-            state.publishQueue(now: mesh_monotonic_ns())
-            return state.isPolling
-        }
-    }
+    func didGetAnswer(_ ticket: Dispatcher.Ticket) { update { $0.dispatcher.onAnswer(to: ticket, now: $1.dispatchSeconds) } }
 
-    private func admitQueued() {
-        let now = mesh_monotonic_ns()
-        let admitted = state.withLock { state in
-            let admitted = state.admitQueued(now: now)
-            state.rate.capacityChanged(isFull: !state.hasRoom || state.waiting > 0, now: now)
-            if !admitted.isEmpty { report(state) }
-            return admitted
-        }
-        wake(admitted)
-    }
+    /// Records that a request runs at another server than it was granted.
+    package func leaveServer(_ admission: Admission) { update { state, _ in state.dispatcher.leaveServer(admission.ticket) } }
 
-    private func entered(after nanoseconds: UInt64) {
-        state.withLock { $0.statistics.waited.add(Double(nanoseconds) * 1e-9) }
-    }
-
-    private func abandon(_ ticket: FairQueue<QueuedRequest>.Ticket, isGuest: Bool, _ refusal: Refusal) -> Refusal {
-        state.withLock {
-            $0.statistics.refused[refusal, default: 0] += 1
-            if isGuest ? $0.guestQueue.remove(ticket) : $0.queue.remove(ticket) { report($0) }
-        }
-        return refusal
-    }
-
-    /// Releases a slot, handing it to the next queued request if there is one.
-    public func leave(as entrant: Entrant = Entrant()) { wake(release(entrant)) }
-
-    /// If a request has given up in the meantime, its slot goes to the next.
-    private func wake(_ admitted: consuming [QueuedRequest]) {
-        var position = 0
-        while position < admitted.count {
-            let next = admitted[position]
-            position += 1
-            if !next.waiter.grant() { admitted += release(next.entrant) }
-        }
-    }
-
-    private func release(_ entrant: Entrant) -> [QueuedRequest] {
-        let now = mesh_monotonic_ns()
-        return state.withLock { state in
-            state.vacate(entrant)
-            let isAwaited = state.waiting > 0
-            let admitted = isAwaited ? state.admitQueued(now: now) : []
-            state.rate.slotReleased(slots: state.slots, isFull: isAwaited || !state.hasRoom, now: now)
-            report(state)
-            return admitted
+    /// Releases a slot, or a place in the queue.
+    func leave(_ ticket: Dispatcher.Ticket) {
+        update { state, now in
+            let runningBefore = state.running
+            if !state.waiters.isEmpty { state.waiters[ticket] = nil }
+            state.dispatcher.onEnd(of: ticket)
+            guard state.running < runningBefore else { return }
+            state.rate.slotReleased(slots: state.slots, isFull: state.waiting > 0 || !state.hasRoom, now: now)
         }
     }
 
@@ -308,13 +298,6 @@ public final class Gate: Sendable {
 
     /// How long an interactive request waits before batch requests are preempted.
     static let preemptionDelayNanoseconds: UInt64 = 250_000_000
-
-    private func interactiveLeftQueue(isGuest: Bool) {
-        state.withLock { state in
-            state.interactiveQueued -= 1
-            if isGuest { state.interactiveGuestsQueued -= 1 }
-        }
-    }
 
     /// Registers a running request that can be preempted. Must be balanced by one `endPreemptible`.
     public func beginPreemptible() { state.withLock { $0.preemptible += 1 } }
@@ -368,7 +351,7 @@ public final class Gate: Sendable {
 
     /// This node's own requests do not wait behind guests.
     private func report(_ state: borrowing GateState) {
-        load.set(slots: state.slots, running: state.running, waiting: state.queue.count)
+        load.set(slots: state.slots, running: state.running, waiting: state.dispatcher.queue.count)
     }
 
     public var counts: (slots: Int, running: Int, waiting: Int) {
@@ -418,7 +401,5 @@ extension Gate {
             let each = size.reportsMemory ? mostSlotsByMemory : mostSlots
             return servers > 1 ? min(each * servers, mostSlotsOfCluster) : each
         }
-
-        func makePacer(work: WorkTracker) -> Pacer? { paces ? Pacer(work: work, batchShare: batchShare) : nil }
     }
 }

@@ -1,4 +1,5 @@
 import Base
+import Dispatching
 import Selection
 import ServerProfiles
 import Synchronization
@@ -131,19 +132,30 @@ extension InferenceServer {
         return models.reduce(0) { $0 + ($1.pool.map { $0.demand(at: self).running } ?? $1.gate.counts.running) }
     }
 
-    /// Applies the server's load to the pace and the estimates of one of its models.
+    private func id(for model: LocalModel) -> ServerID { model.pool == nil ? Gate.onlyServer : id }
+
+    /// Applies a health check to the dispatcher and the estimates of one of its models.
     ///
     /// - Parameters:
     ///   - report: nil if the server does not report its queue.
     ///   - ownRequests: those of `report` that are this node's.
-    package func apply(_ report: ServerPace.Report?, ownRequests: Int?, to model: LocalModel, isUp: Bool, now: UInt64) {
-        model.work(at: self)?.observe(report, ownRequests: ownRequests)
-        let pacer = model.gate.pacer ?? model.pool?.member(self)?.pacer
-        pacer?.pace.withLock { pace in
-            if !isUp { pace.forget() }
-            pace.onPoll(report, now: now)
-        }
+    ///   - size: more than one if it is a cluster.
+    package func applyCheck(_ report: ServerMetrics?, ownRequests: Int?, size: Int, to model: LocalModel, isUp: Bool) {
+        guard let work = model.work(at: self) else { return }
+        work.observe(report.map { ($0.running, $0.waiting) }, ownRequests: ownRequests)
+        work.setServerCount(size)
+        model.gate.observeCheck(of: id(for: model), isUp: isUp, size: size, outside: work.outsideLoad)
+        apply(report, to: model)
     }
+
+    /// Applies any poll of its metrics.
+    package func apply(_ report: ServerMetrics?, to model: LocalModel) {
+        model.work(at: self)?.observeMemory(usedShare: report?.memoryShare ?? 0, tokens: report?.memoryTokens)
+        model.gate.observe(report, of: id(for: model))
+    }
+
+    /// Whether a model's dispatcher waits for its metrics.
+    package func needsPoll(for model: LocalModel, now: UInt64) -> Bool { model.gate.needsPoll(of: id(for: model), now: now) }
 
     /// Applies one poll to the concurrency limits of the server's models.
     ///

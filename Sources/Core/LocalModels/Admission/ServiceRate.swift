@@ -13,10 +13,7 @@ struct ServiceRate: Sendable {
     /// When a slot was last released or the gate became full. Nil while slots are free.
     private var since: UInt64?
 
-    /// Records that all slots are now taken.
-    mutating func becameFull(now: UInt64) { if since == nil { since = now } }
-
-    /// Records a change in the number of slots.
+    /// Records whether a new request would have to wait.
     mutating func capacityChanged(isFull: Bool, now: UInt64) { since = isFull ? since ?? now : nil }
 
     /// Records that a request released its slot.

@@ -368,18 +368,3 @@ extension Variant {
         if withdrawn.contains("tools"), !lacks.contains("tools") { lacks.append("tools") }
     }
 }
-
-/// An acquired slot of a gate; released on deinit.
-public struct Slot: ~Copyable, Sendable {
-    /// nil if the request needs no slot.
-    private let gate: Gate?
-    private let entrant: Entrant
-
-    /// - Parameter gate: The gate that the caller has entered; nil if it needs none.
-    public init(of gate: Gate?, as entrant: Entrant = Entrant()) {
-        self.gate = gate
-        self.entrant = entrant
-    }
-
-    deinit { gate?.leave(as: entrant) }
-}

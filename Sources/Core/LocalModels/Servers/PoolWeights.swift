@@ -50,6 +50,7 @@ extension ServerPool {
             let isNews =
                 before.lastWeights != after.lastWeights || before.isOpen != after.isOpen || before.state != after.state
             let leftOut = isNews ? state.chooseWeights() : []
+            for changed in isNews ? state.members.indices : index..<index + 1 { publishOffer(of: &state.members[changed]) }
             if isNews || offeredSlots(of: before) != offeredSlots(of: after) { resize(state.members) }
             return leftOut
         }

@@ -42,6 +42,7 @@ extension ServerPool {
             let wasEjected = state.members[index].isEjected
             event(&state.members[index].ejection)
             guard state.members[index].isEjected != wasEjected else { return nil }
+            publishOffer(of: &state.members[index])
             resize(state.members)
             return !wasEjected
         }

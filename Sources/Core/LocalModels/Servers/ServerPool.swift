@@ -1,5 +1,6 @@
 import Base
 import CLinux
+import Dispatching
 import Gossip
 import Scaling
 import Selection
@@ -21,7 +22,7 @@ package final class ServerPool: Sendable {
     package struct Member: Sendable {
         package let name: String
         package let server: InferenceServer
-        /// Requests that this node runs there, with those in `waiters`.
+        /// Requests that this node runs there.
         package internal(set) var running = 0
         /// Whether it may be given new requests while it answers.
         package internal(set) var isOpen: Bool
@@ -41,9 +42,8 @@ package final class ServerPool: Sendable {
         var hasOtherWeights = false
         var awaitsOthers = false
         let work: WorkTracker
-        let pacer: Pacer?
-        /// The requests that wait for one of its slots, because it has their prompts cached.
-        var waiters: [OneShotWaiter] = []
+        /// What the dispatcher was last told of it.
+        var offer = ServerOffer(isOpen: false)
 
         package var state: ModelState { observation.state }
         /// Whether it is left out because it hangs or keeps failing.
@@ -52,12 +52,6 @@ package final class ServerPool: Sendable {
         var isTrusted: Bool { isUsable && !isEjected }
 
         package var probeFaults: [ProbeFault] { observation.probe?.faults ?? [] }
-
-        func has(adapter: String?) -> Bool { adapter.map(observation.adapters.contains) ?? true }
-
-        func hasFailedProbe(of capabilities: Capabilities) -> Bool {
-            !probeFaults.isEmpty && probeFaults.first(breaking: capabilities) != nil
-        }
     }
 
     /// When a server's job ends.
@@ -68,11 +62,6 @@ package final class ServerPool: Sendable {
         let walltimeSeconds: Double
 
         package init(at: UInt64, walltimeSeconds: Double) { (self.at, self.walltimeSeconds) = (at, walltimeSeconds) }
-
-        /// A request that no job of this length could finish is still taken by a young one.
-        func outlasts(_ seconds: Double, now: UInt64) -> Bool {
-            Double(at - min(now, at)) * 1e-9 >= min(seconds, walltimeSeconds / 2)
-        }
     }
 
     struct State {
@@ -132,9 +121,8 @@ package final class ServerPool: Sendable {
     package func add(_ server: InferenceServer, name: String, isOpen: Bool = true) {
         state.withLock { state in
             guard state.index(of: server) == nil else { return }
-            let work = WorkTracker()
-            let member = Member(
-                name: name, server: server, isOpen: isOpen, work: work, pacer: settings.makePacer(work: work))
+            var member = Member(name: name, server: server, isOpen: isOpen, work: WorkTracker())
+            publishOffer(of: &member)
             state.replaceMembers(with: state.members + [member])
         }
     }
@@ -144,8 +132,9 @@ package final class ServerPool: Sendable {
         var inherited = old.members.filter(\.isOpen)
         for index in inherited.indices {
             inherited[index].running = 0
-            inherited[index].waiters = []
             inherited[index].throttledSlots = .max
+            inherited[index].offer = ServerOffer(isOpen: false)
+            publishOffer(of: &inherited[index])
         }
         let weights = old.state.withLock { $0.weights }
         state.withLock { state in
@@ -159,6 +148,8 @@ package final class ServerPool: Sendable {
         state.withLock { state in
             state.replaceMembers(with: state.members.filter { $0.server !== server })
             state.chooseWeights()
+            gate.remove(server: server.id)
+            for index in state.members.indices { publishOffer(of: &state.members[index]) }
             resize(state.members)
         }
     }
@@ -200,6 +191,7 @@ package final class ServerPool: Sendable {
             guard let index = state.index(of: server) else { return }
             let before = offeredSlots(of: state.members[index])
             body(&state.members[index])
+            publishOffer(of: &state.members[index])
             if offeredSlots(of: state.members[index]) != before { resize(state.members) }
         }
     }
@@ -226,15 +218,10 @@ package final class ServerPool: Sendable {
         guard members.contains(where: \.isUsable) else { return }
         let ignoresEjections = !members.contains(where: \.isTrusted)
         var total = 0
-        var pacers: [Pacer] = []
         for member in members {
             let takesRequests = ignoresEjections ? member.isUsable : member.isTrusted
             total += takesRequests ? slots(of: member) : member.running
-            guard takesRequests, let pacer = member.pacer else { continue }
-            pacer.pace.withLock { $0.slots = slots(of: member) }
-            pacers.append(pacer)
         }
-        gate.setPacers(pacers)
         gate.resize(slots: total)
     }
 
@@ -245,9 +232,7 @@ package final class ServerPool: Sendable {
             guard let index = state.index(of: server) else { return Gate.Demand() }
             let member = state.members[index]
             let isFull = member.running >= slots(of: member)
-            return Gate.Demand(
-                running: member.running - member.waiters.count, queued: isFull ? queued / state.members.count : 0,
-                wasFull: isFull)
+            return Gate.Demand(running: member.running, queued: isFull ? queued / state.members.count : 0, wasFull: isFull)
         }
     }
 
@@ -331,9 +316,9 @@ package final class ServerPool: Sendable {
         }
     }
 
-    /// The requests that a server runs at once. Its pace keeps it from building the queue by which its slots would be measured.
+    /// The requests that a server runs at once. The dispatcher keeps it from building the queue by which its slots would be measured.
     private func capacity(of member: Member) -> Int {
-        let saturated = declaredSlots == nil ? member.pacer?.pace.withLock { $0.saturatedRunning } : nil
+        let saturated = declaredSlots == nil ? gate.saturatedRunning(at: member.server.id) : nil
         return min(slots(of: member), saturated ?? .max)
     }
 

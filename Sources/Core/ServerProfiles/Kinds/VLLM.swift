@@ -13,7 +13,7 @@ struct VLLM: ServerProfile {
 
     let gauges = LoadGauges(
         path: "/metrics", running: ["vllm:num_requests_running"], waiting: ["vllm:num_requests_waiting"],
-        memory: ["vllm:kv_cache_usage_perc", "vllm:gpu_cache_usage_perc"],
+        memory: ["vllm:kv_cache_usage_perc", "vllm:gpu_cache_usage_perc"], memorySize: "vllm:cache_config_info",
         tokens: ["vllm:generation_tokens_total"], awake: ["vllm:engine_sleep_state"],
         toolParser: ["vllm:tool_call_parser_invocations_total"], countedLabels: ["sleep_state": "awake"],
         seriesAreRanks: true)

@@ -1,4 +1,5 @@
 import Gossip
+import Transport
 
 /// Where a kind of server reports its load. Of each list of metrics, the first that the server has counts.
 package struct LoadGauges: Sendable {
@@ -8,6 +9,8 @@ package struct LoadGauges: Sendable {
     var waiting: [String] = []
     /// The share of its KV memory that running requests hold, from 0 to 1.
     var memory: [String] = []
+    /// The metric whose labels have the size of that memory, as vLLM's `cache_config_info` does.
+    var memorySize: String?
     /// Counters that grow with each generated token.
     var tokens: [String] = []
     /// Gauges that are 0 while it sleeps. It then passes its health check, and queues requests for good.
@@ -40,8 +43,15 @@ extension LoadGauges {
         repeatingRanks = kinds.compactMap(\.repeatingRanks).first
     }
 
+    /// The server's metrics; nil if it has none.
+    package func fetch(from server: some ServerClient) async throws(TransportError) -> [UInt8]? {
+        guard let path else { return nil }
+        let response = try await server.get(path)
+        return response.status == 200 ? response.body : nil
+    }
+
     /// The series of one model; nil if they are not told apart.
-    func restricted(to model: String) -> LoadGauges? {
+    package func restricted(to model: String) -> LoadGauges? {
         guard let modelLabel else { return nil }
         var restricted = self
         restricted.countedLabels[modelLabel] = model
@@ -55,6 +65,8 @@ package struct ServerLoad: Equatable {
     package var waiting: Int?
     /// The share of its KV memory that running requests hold.
     package var memoryShare: Double?
+    /// The size of that memory.
+    package var memoryTokens: Double?
     var isAsleep = false
     var hasToolParser = false
     /// Grows with each token that the server generates.
@@ -75,10 +87,12 @@ package struct ServerLoad: Equatable {
     }
 
     /// - Parameter metrics: in Prometheus' text format.
-    init(_ metrics: [UInt8], _ names: LoadGauges) {
+    package init(_ metrics: [UInt8], _ names: LoadGauges) {
         let all = [names.running, names.waiting, names.memory, names.tokens, names.awake, names.toolParser].joined()
         let gauges = PrometheusGauges(
-            metrics, names: Set(all), countedLabels: names.countedLabels, repeating: names.repeatingRanks)
+            metrics, names: Set(all), countedLabels: names.countedLabels, repeating: names.repeatingRanks,
+            memorySize: names.memorySize)
+        memoryTokens = gauges.memoryTokens > 0 ? gauges.memoryTokens : nil
         tokenCount = names.tokens.lazy.compactMap(gauges.counter).first
         memoryShare = names.memory.lazy.compactMap(gauges.mean).first.map { min(max($0, 0), 1) }
         isAsleep = names.awake.contains { gauges[$0] == 0 }
@@ -94,13 +108,20 @@ package struct ServerLoad: Equatable {
 struct PrometheusGauges {
     private var sums: [String: Double] = [:]
     private var seriesCounts: [String: Double] = [:]
+    /// The KV memory of all engines; 0 if it is unknown.
+    private(set) var memoryTokens = 0.0
 
-    init(_ text: [UInt8], names: Set<String>, countedLabels: [String: String] = [:], repeating: RepeatingRanks? = nil) {
+    /// - Parameter memorySize: see `LoadGauges`.
+    init(
+        _ text: [UInt8], names: Set<String>, countedLabels: [String: String] = [:], repeating: RepeatingRanks? = nil,
+        memorySize: String? = nil
+    ) {
         let labels = countedLabels.map { Label(opening: Array("\($0)=\"".utf8), value: Array("\($1)\"".utf8)) }
         var countedRanks: [ArraySlice<UInt8>?: ArraySlice<UInt8>] = [:]
         for line in text.split(separator: UInt8(ascii: "\n")) where line.first != UInt8(ascii: "#") {
             let end = line.firstIndex { $0 == UInt8(ascii: "{") || $0 == UInt8(ascii: " ") } ?? line.endIndex
             let name = String(decoding: line[..<end], as: UTF8.self)
+            if name == memorySize { memoryTokens += Self.memoryTokens(in: line) }
             guard names.contains(name), !labels.contains(where: { $0.differs(in: line) }),
                 let space = line.lastIndex(of: UInt8(ascii: " ")),
                 let value = Double(String(decoding: line[line.index(after: space)...], as: UTF8.self)), value.isFinite
@@ -113,6 +134,15 @@ struct PrometheusGauges {
             sums[name, default: 0] += value
             seriesCounts[name, default: 0] += 1
         }
+    }
+
+    private static func memoryTokens(in line: ArraySlice<UInt8>) -> Double {
+        func count(_ label: String) -> Double {
+            // Labels such as `mamba_block_size` end in the same name.
+            let text = value(of: ",\(label)", in: line) ?? value(of: "{\(label)", in: line)
+            return Double(text.flatMap { UInt32(String(decoding: $0, as: UTF8.self)) } ?? 0)
+        }
+        return count("num_gpu_blocks") * count("block_size")
     }
 
     private static func value(of label: String, in line: ArraySlice<UInt8>) -> ArraySlice<UInt8>? {

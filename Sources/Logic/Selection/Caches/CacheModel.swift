@@ -39,17 +39,30 @@ struct CacheModel {
     private static let minLessonTokens = 256.0
     private static let minLessonShare = 0.25
 
+    /// Where conversations compete for a cache, a prefix counts only while the place reads this share of the cache's size. Counting on
+    /// longer lives lets more conversations in than fit, and they evict each other.
+    private static let lifeShare = 0.3
+    /// A request that has held its prompt for less than this fraction of that life is not worth a new entry for each prefix.
+    private static let minHeldDivisor: UInt32 = 8
+
     /// Sets this place's entries in the index apart. Nil while it has none.
     private var salt: UInt64?
-    private var tokensRead: UInt32 = 0
+    private(set) var tokensRead: UInt32 = 0
+    /// The life of a prefix in a contested cache.
+    private var maxAge = UInt32.max
     private var requests: UInt16 = 0
     /// The share of prefixes that were still cached, by the number of bits of their age.
     private var hitRates = InlineArray<33, Float>(repeating: 1)
 
-    func match(_ prompt: PromptPrefixes) -> Match {
+    /// - Parameter tokens: nil if the size of the cache is unknown.
+    mutating func setSize(tokens: Double?) {
+        maxAge = tokens.map { UInt32(min($0 * Self.lifeShare, Double(UInt32.max))) } ?? .max
+    }
+
+    func match(_ prompt: PromptPrefixes, isContested: Bool = false) -> Match {
         guard let salt else { return Match() }
         return prompt.index.table.withLock { table in
-            var match = textMatch(prompt, in: table, salt: salt)
+            var match = textMatch(prompt, in: table, salt: salt, maxAge: isContested ? maxAge : .max)
             if let key = prompt.key, let entry = table.find(key ^ salt) {
                 match.promptsSinceLastTurn = table.clock &- entry.usedAt
             }
@@ -57,9 +70,10 @@ struct CacheModel {
         }
     }
 
-    private func textMatch(_ prompt: PromptPrefixes, in table: PrefixIndex.Table, salt: UInt64) -> Match {
+    private func textMatch(_ prompt: PromptPrefixes, in table: PrefixIndex.Table, salt: UInt64, maxAge: UInt32) -> Match {
         func entry(_ count: Int) -> PrefixIndex.Entry? {
-            count == 0 ? nil : table.find(prompt.prefixes[count - 1].hash ^ salt)
+            guard count > 0, let entry = table.find(prompt.prefixes[count - 1].hash ^ salt) else { return nil }
+            return tokensRead &- entry.tokensRead <= maxAge ? entry : nil
         }
         let count = Self.largest(upTo: prompt.prefixes.count) { entry($0) != nil }
         guard let longest = entry(count) else { return Match() }
@@ -98,6 +112,16 @@ struct CacheModel {
             }
             if let key = prompt.key { table.use(key ^ salt) { _ in } }
             return salt
+        }
+    }
+
+    /// Records that a request has ended. A server keeps the prompts of running requests, so their age counts from now.
+    ///
+    /// - Parameter heldSince: `tokensRead` when it was sent.
+    func release(_ prompt: PromptPrefixes, heldSince: UInt32) {
+        guard let salt, tokensRead &- heldSince > maxAge / Self.minHeldDivisor else { return }
+        prompt.index.table.withLock { table in
+            for prefix in prompt.prefixes { table.use(prefix.hash ^ salt) { $0.tokensRead = tokensRead } }
         }
     }
 

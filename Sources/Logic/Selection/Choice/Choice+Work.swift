@@ -11,7 +11,7 @@ extension Choice {
     /// Gives the load sample of each eligible candidate its `WorkEstimate`, and the request its `servedBy`.
     ///
     /// - Parameters:
-    ///   - pool: the outlook at the best server of the local model, if that has a pool.
+    ///   - pool: the outlook at the server that the local model's dispatcher would choose.
     ///   - samples: ends with one sample for each candidate.
     package func estimateWork(
         of prompt: PromptPrefixes, at candidates: [Candidate], pool: Outlook?, for needs: inout RequestNeeds,
@@ -31,7 +31,11 @@ extension Choice {
             outlooks[index]?.addOthersRequests(slotsTaken: taken, tokensPerRequest: tokensPerRequest)
         }
         let estimator = WorkEstimator(prompt, answerTokens: needs.answerTokens, among: outlooks)
-        for index in candidates.indices { samples[first + index].work = outlooks[index].map(estimator.estimate) }
+        for index in candidates.indices {
+            samples[first + index].work = outlooks[index].map { outlook in
+                needs.isHeavy ? estimator.estimateForHeavyUser(outlook) : estimator.estimate(outlook)
+            }
+        }
         needs.servedBy = estimator.familiar.map { candidates[$0].tag } ?? 0
     }
 

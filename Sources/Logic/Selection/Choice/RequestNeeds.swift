@@ -20,6 +20,8 @@ public struct RequestNeeds: Sendable {
     public var policy = RoutingPolicy.best
     /// Whether the policy `spread` gives way to a candidate that has the prompt cached, as for the lines of a batch.
     public var followsCaches = false
+    /// Whether its user has many more requests open than others, and so gets throughput instead of a short wait.
+    public var isHeavy = false
     /// Whether the caller accepts embeddings from any variant.
     public var mayChangeVariant = false
     /// The requesting user. If nil, only models that are open to everyone are eligible.

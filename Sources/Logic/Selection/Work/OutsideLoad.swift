@@ -12,7 +12,7 @@ public struct OutsideLoad: Sendable, Equatable {
     /// - Parameters:
     ///   - report: nil if the server does not report its queue.
     ///   - ownRequests: those that this node has there, for any model. If nil, all count as its own.
-    mutating func observe(_ report: ServerPace.Report?, ownRequests: Int?) {
+    mutating func observe(_ report: (running: Int, waiting: Int)?, ownRequests: Int?) {
         let reported = report.map { $0.running + $0.waiting } ?? 0
         let excess = max(reported - (ownRequests ?? reported), 0)
         let lasting = min(excess, lastExcess)

@@ -18,6 +18,18 @@ public struct Outlook: Sendable {
     var recentNewTokens = 0.0
     /// Nil unless the place is another node that reports its work.
     var reportedServers: Int?
+
+    /// Counts the requests that wait at the node for one server as if they ran there.
+    package mutating func addQueued(requests: Double) { running += requests }
+
+    /// Leaves out the bulk work, which gives way to a light request.
+    ///
+    /// - Parameter leavingTokens: the unread tokens of light requests.
+    package mutating func passBulk(requests: Double, leavingTokens: Double) {
+        running = max(running - requests, 0)
+        meanRunning = min(meanRunning, running)
+        waitingTokens = min(waitingTokens, leavingTokens)
+    }
 }
 
 /// What a request costs at a place once it has a slot there. Sites and the servers of a pool are compared by it.
@@ -81,6 +93,9 @@ public struct WorkEstimator {
     private static let underusedRereadingWeight = 2.0
     /// A conversation is expected to go on for as many turns as it has had, up to this number.
     private static let maxTurnsAhead = 16.0
+
+    /// An answer holds up other requests about as much as a prompt of this many tokens.
+    package static let answerAsPromptTokens = 300.0
 
     private let promptTokens: Double
     private let answerTokens: Double
@@ -152,6 +167,17 @@ public struct WorkEstimator {
         let slowdownSeconds = estimate.answerSeconds * outlook.running + extraAnswerTokens / writing * crowd
         estimate.runningSeconds =
             slowdownSeconds / Self.runningForHalfSpeed + estimate.newTextSeconds * crowd * Self.interferencePerRequest
+        return estimate
+    }
+
+    /// For a heavy user, throughput counts: a prompt and its answer hold up each request that runs or waits at the place. Its queue adds no
+    /// wait, since cached conversations pass it.
+    func estimateForHeavyUser(_ outlook: Outlook) -> WorkEstimate {
+        var estimate = estimate(outlook)
+        let newTokens = max(promptTokens - outlook.match.expectedTokens, 0)
+        estimate.promptsSeconds = 0
+        estimate.rereadingCostSeconds = estimate.rereadingSeconds
+        estimate.runningSeconds = (newTokens + Self.answerAsPromptTokens) * outlook.running / ServerSpeed.typicalReading
         return estimate
     }
 

@@ -111,6 +111,13 @@ public final class WorkTracker: Sendable {
         }
     }
 
+    /// The tokens of a prompt that are expected in its cache.
+    ///
+    /// - Parameter isContested: whether the prompt's user may have more conversations than the cache holds.
+    public func cachedTokens(of prompt: PromptPrefixes, isContested: Bool) -> Double {
+        state.withLock { $0.cache.match(prompt, isContested: isContested).expectedTokens }
+    }
+
     /// Records that a request is sent there. The caller must `end` the result.
     ///
     /// - Parameter isStream: whether its answer will begin as soon as the prompt is read.
@@ -131,7 +138,8 @@ public final class WorkTracker: Sendable {
             state.lastSentAt = now
             let id = state.queue.append(tokens: uncached, isStream: isStream)
             return TrackedRequest.Start(
-                id: id, match: match, tokensAhead: ahead, at: now, isTrial: isTrial, hasOutsideQueue: hasOutsideQueue)
+                id: id, match: match, tokensAhead: ahead, tokensRead: state.cache.tokensRead, at: now, isTrial: isTrial,
+                hasOutsideQueue: hasOutsideQueue)
         }
         return TrackedRequest(prompt, at: self, start, isStream: isStream)
     }
@@ -147,11 +155,20 @@ public final class WorkTracker: Sendable {
     /// Applies one poll of a server of this node.
     ///
     /// - Parameter ownRequests: those that this node has there, for any model. Nil if it is unknown how many the server makes of them.
-    public func observe(_ report: ServerPace.Report?, ownRequests: Int?) {
-        let tightness = max((report?.memoryShare ?? 0) - Self.tightMemoryShare, 0) / (1 - Self.tightMemoryShare)
+    public func observe(_ report: (running: Int, waiting: Int)?, ownRequests: Int?) {
+        state.withLock { $0.outside.observe(report, ownRequests: ownRequests) }
+    }
+
+    /// Applies what a server of this node says of its KV memory.
+    ///
+    /// - Parameters:
+    ///   - usedShare: the part that running requests hold. The cache has the rest.
+    ///   - tokens: its size; nil if it is unknown.
+    public func observeMemory(usedShare: Double, tokens: Double?) {
+        let tightness = max(usedShare - Self.tightMemoryShare, 0) / (1 - Self.tightMemoryShare)
         state.withLock { state in
-            state.outside.observe(report, ownRequests: ownRequests)
             state.memoryWaitSeconds = tightness * Self.maxMemoryWaitSeconds
+            state.cache.setSize(tokens: tokens.map { $0 * (1 - usedShare) })
         }
     }
 
@@ -234,6 +251,8 @@ public final class TrackedRequest {
         let match: CacheModel.Match
         /// The prompt tokens that the place had to read first.
         let tokensAhead: Double
+        /// `CacheModel.tokensRead` with this prompt.
+        let tokensRead: UInt32
         /// In monotonic nanoseconds.
         let at: UInt64
         /// Whether it is sent because the place's speed is doubted.
@@ -270,9 +289,6 @@ public final class TrackedRequest {
         self.isStream = isStream
     }
 
-    /// The tokens of its prompt that the place is expected to read.
-    public var uncachedTokens: Double { max(prompt.tokens - start.match.expectedTokens, 0) }
-
     /// Records the first token of a stream, or the arrival of a whole answer. Further calls do nothing.
     public func answerBegan(now: UInt64) {
         guard answerBeganAt == nil else { return }
@@ -293,6 +309,7 @@ public final class TrackedRequest {
                 state.queue.remove(start.id, wasRead: false)
                 return state.cache.remove(prompt, beyond: start.match)
             }
+            state.cache.release(prompt, heldSince: start.tokensRead)
             let read = start.tokensAhead + prompt.tokens - learnCachedTokens(from: usage, &state)
             let written = Double(usage.answerTokens ?? 0)
             let waited = Double(answerBeganAt - min(start.at, answerBeganAt)) * 1e-9

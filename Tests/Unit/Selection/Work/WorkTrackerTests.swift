@@ -59,14 +59,14 @@ import Testing
 
     @Test func aFullMemoryCountsAsAWait() {
         let waits = [0.5, 0.8, 1].map { share in
-            place.observe(ServerPace.Report(running: 9, waiting: 0, memoryShare: share), ownRequests: nil)
+            place.observeMemory(usedShare: share, tokens: nil)
             return waiting(at: 1000) / ServerSpeed.typicalReading
         }
         #expect(waits == [0, 0.5, 1])
     }
 
     @Test func othersRequestsCountOnceTwoPollsShowThem() {
-        let report = ServerPace.Report(running: 16, waiting: 40)
+        let report = (running: 16, waiting: 40)
         place.observe(report, ownRequests: 6)
         #expect(waiting(at: 1000) == 0)
         place.observe(report, ownRequests: 6)

@@ -1,10 +1,11 @@
 import Base
 import Gossip
 
+@testable import Dispatching
 @testable import Selection
 @testable import Simulation
 
-/// Plays one history with the nodes' own choice of sites and servers, their pace and their moves. Their queues are first come, first served.
+/// Plays one history with the nodes' own choice of sites, their dispatchers and their moves.
 struct IdlingWorld {
     /// The rules of release 0.4.0 that can be put back from outside, to show that the search finds their faults.
     enum OldRule {
@@ -15,7 +16,8 @@ struct IdlingWorld {
     private struct Server {
         let site: Int
         var engine: SteppingServer
-        let pacer = Pacer(work: WorkTracker(), batchShare: 0)
+        let work: WorkTracker
+        var writtenTokens = 0.0
         /// The latest prompt of each conversation that it has cached, oldest first.
         var cache: [(conversation: Int, tokens: Int)] = []
         var requests: Set<Int> = []
@@ -37,7 +39,10 @@ struct IdlingWorld {
     private struct Site {
         /// As the entry node knows it.
         let candidate: Candidate
-        var queue: [Int] = []
+        var dispatcher = Dispatcher(slots: .max / 2)
+        var rules: WaitRules
+        /// The requests that wait or run there.
+        var requests: [Dispatcher.Ticket: Int] = [:]
         var stalledUntil = 0.0
     }
 
@@ -46,6 +51,7 @@ struct IdlingWorld {
         let conversation: Int
         let prompt: PromptPrefixes
         let answerTokens: Int
+        let lane: Lane
         var attempts = AttemptPlan()
         /// When the current attempt began.
         var sentAt = 0.0
@@ -53,13 +59,17 @@ struct IdlingWorld {
         var moves = 0
         var site = 0
         var atEntry: TrackedRequest?
-        var atServer: (work: TrackedRequest, ticket: ServerPace.Ticket)?
+        var ticket = -1
+        var atServer: TrackedRequest?
     }
 
     private static let tickSeconds = 0.01
     private static let ticksPerPoll = 100
+    private static let ticksPerQuickPoll = 10
     private static let ticksPerMove = 50
     private static let slotsPerServer = 256
+    /// A step that only writes is shorter than this.
+    private static let writingStepSeconds = 0.1
     private static let failureDelaySeconds = 1.0
     private static let turnTokens = 512
     private static let blockTokens = 256
@@ -67,6 +77,8 @@ struct IdlingWorld {
     private static let outsideRequest = -1
 
     private let history: RandomHistory
+    private let users: RandomUsers
+    private var heavyUsers = HeavyUsers()
     private let oldRule: OldRule?
     private let choice: Choice
     private let index = PrefixIndex(capacity: 1 << 14, secret: 1)
@@ -80,6 +92,8 @@ struct IdlingWorld {
     private var seconds = 0.0
     private(set) var rule: IdlingRule
 
+    var waitBreaches: [String] { sites.flatMap(\.rules.breaches) }
+
     private var now: UInt64 { Self.nanoseconds(seconds) }
 
     private static func nanoseconds(_ seconds: Double) -> UInt64 { UInt64((seconds + 1) * 1e9) }
@@ -92,20 +106,24 @@ struct IdlingWorld {
                 contextTokenSeconds: 24.5e-9 * slowness, memoryTokens: 400_000))
     }
 
-    init(seed: UInt64, with oldRule: OldRule? = nil) {
-        history = RandomHistory(seed: seed)
+    init(seed: UInt64, users: RandomUsers = RandomUsers(), with oldRule: OldRule? = nil) {
+        let history = RandomHistory(seed: seed)
+        self.history = history
+        self.users = users
         self.oldRule = oldRule
         var settings = Choice.Settings()
         if oldRule == .slowStartBans { settings.maxSlowStartSeconds = nil }
         choice = Choice(settings: settings)
         random = SplitMix64(seed: seed)
-        servers = zip(history.sites, history.slowness).map { Server(site: $0, engine: Self.engine(slowness: $1)) }
+        servers = zip(history.sites, history.slowness).map { 
+            Server(site: $0, engine: Self.engine(slowness: $1), work: WorkTracker())
+        }
         sites = (0..<history.siteCount).map { site in
             let candidate = Candidate(
                 node: NodeID(site: "s\(site)", node: "n1"), isLocal: site == 0, nodeState: .alive, isDraining: false,
                 variant: Variant(id: "m", state: .running, backend: "simulated"), load: LiveLoad())
             candidate.load.setRoundTrip(seconds: 0.02)
-            return Site(candidate: candidate)
+            return Site(candidate: candidate, rules: WaitRules(maxPassing: 100 + 10 * history.clients))
         }
         turnsTaken = Array(repeating: 0, count: history.clients)
         rule = IdlingRule(serverCount: servers.count)
@@ -113,15 +131,17 @@ struct IdlingWorld {
 
     mutating func run() {
         var faults = history.faults.sorted { $0.at > $1.at }
+        for server in servers.indices { offer(server) }
         for tick in 0..<Int(RandomHistory.seconds / Self.tickSeconds) {
             seconds = Double(tick) * Self.tickSeconds
             while let next = faults.last, next.at <= seconds { begin(faults.removeLast().fault) }
             if tick % Self.ticksPerPoll == 0 { poll() }
+            if tick % Self.ticksPerQuickPoll == 0 { pollForDispatchers() }
             if tick % Self.ticksPerMove == 0 { moveQueuedRequests() }
             if tick < history.clients { ask(client: tick) }
             retryDueRequests()
             for server in servers.indices { step(server) }
-            for site in sites.indices { admitQueued(at: site) }
+            for site in sites.indices { dispatch(at: site) }
         }
     }
 
@@ -138,11 +158,15 @@ struct IdlingWorld {
         case .outage(let server, let duration):
             // A site without servers would be another model state, which the studies cover.
             guard liveServers(at: servers[server].site).count > 1 else { return }
+            servers[server].downUntil = seconds + duration
+            offer(server)
             for request in servers[server].requests.sorted() {
                 leave(server, request, usage: TrackedRequest.Usage())
                 retryAfterCrash(request, at: servers[server].site)
             }
-            servers[server] = Server(site: servers[server].site, engine: Self.engine(slowness: history.slowness[server]))
+            servers[server] = Server(
+                site: servers[server].site, engine: Self.engine(slowness: history.slowness[server]), work: servers[server].work)
+            servers[server].work.forget()
             servers[server].downUntil = seconds + duration
         }
     }
@@ -151,12 +175,13 @@ struct IdlingWorld {
     private mutating func retryAfterCrash(_ request: Int, at site: Int) {
         if requests[request].hasAnswerBegun {
             sites[site].candidate.load.failed(now: now, startedAt: Self.nanoseconds(requests[request].sentAt))
+            release(request)
             requests[request].hasAnswerBegun = false
             requests[request].attempts = AttemptPlan()
             retries.append((seconds, request, false))
         } else {
-            sites[site].queue.append(request)
             requests[request].sentAt = seconds
+            sites[site].dispatcher.requeue(requests[request].ticket, as: dispatchRequest(request))
         }
     }
 
@@ -182,7 +207,12 @@ struct IdlingWorld {
         }
         let prompt = PromptPrefixes(builder, tokens: tokens)
         let answerTokens = Int.random(in: 10...120, using: &random)
-        requests.append(Request(client: client, conversation: conversation, prompt: prompt, answerTokens: answerTokens))
+        var lane = Lane.row
+        if !users.sendsRows(client) {
+            lane = heavyUsers.begin(model: 0, user: users.user(of: client), name: "") ? .heavy : .light
+        }
+        requests.append(
+            Request(client: client, conversation: conversation, prompt: prompt, answerTokens: answerTokens, lane: lane))
         route(requests.count - 1)
     }
 
@@ -190,15 +220,29 @@ struct IdlingWorld {
         var needs = RequestNeeds(model: "m")
         needs.promptTokens = Int(requests[request].prompt.tokens)
         needs.answerTokens = requests[request].answerTokens
+        needs.isHeavy = requests[request].lane == .heavy
         return needs
     }
+
+    private func dispatchRequest(_ request: Int) -> DispatchRequest {
+        let details = requests[request]
+        var result = DispatchRequest(lane: details.lane, turn: Turn(user: users.user(of: details.client)))
+        result.prompt = details.prompt
+        result.promptTokens = Int(details.prompt.tokens)
+        result.totalTokens = result.promptTokens + details.answerTokens
+        result.isStream = isStream(request)
+        result.arrivedAt = details.sentAt
+        return result
+    }
+
+    private func isStream(_ request: Int) -> Bool { users.streams && requests[request].lane != .row }
 
     private mutating func route(_ request: Int) {
         report(site: 0)
         let candidates = sites.map(\.candidate)
         var needs = needs(of: request)
         var loads = candidates.loads
-        let pool = chooseServer(for: request, at: 0)?.outlook
+        let pool = sites[0].dispatcher.outlook(for: dispatchRequest(request), now: seconds, clock: now)
         choice.estimateWork(of: requests[request].prompt, at: candidates, pool: pool, for: &needs, &loads, now: now)
         let step = requests[request].attempts.next(choice, candidates, loads.span, for: needs, now: now, random: &random)
         let site = step?.index ?? 0
@@ -206,13 +250,13 @@ struct IdlingWorld {
         requests[request].sentAt = seconds
         if site != 0 {
             candidates[site].load.recordStart(now: now)
-            requests[request].atEntry = candidates[site].load.work.begin(requests[request].prompt, isStream: true, now: now)
+            requests[request].atEntry = candidates[site].load.work.begin(
+                requests[request].prompt, isStream: isStream(request), now: now)
         }
         if sites[site].stalledUntil > seconds {
             retries.append((seconds + Self.failureDelaySeconds, request, true))
         } else {
-            sites[site].queue.append(request)
-            admitQueued(at: site)
+            enqueue(request, at: site)
         }
     }
 
@@ -239,10 +283,10 @@ struct IdlingWorld {
     private mutating func moveQueuedRequests() {
         for source in sites.indices {
             for target in sites.indices where target != source && !isInBackoff(target) {
-                let count = QueueMove.count(waiting: sites[source].queue.count, to: sites[target].candidate.load.sample())
-                let moving = Set(sites[source].queue.reversed().filter(mayMove).prefix(count))
-                sites[source].queue.removeAll(where: moving.contains)
-                for request in moving.sorted() {
+                let queue = sites[source].rules.waiters.keys.compactMap { sites[source].requests[$0] }.sorted(by: >)
+                let count = QueueMove.count(waiting: queue.count, to: sites[target].candidate.load.sample())
+                for request in queue.filter(mayMove).prefix(count).sorted() {
+                    release(request)
                     requests[request].moves += 1
                     requests[request].attempts = AttemptPlan()
                     retries.append((seconds, request, false))
@@ -266,57 +310,82 @@ struct IdlingWorld {
         let load = sites[site].candidate.load
         let slots = live.count * Self.slotsPerServer
         let running = live.reduce(0) { $0 + servers[$1].requests.count }
-        guard site != 0 else { return load.set(slots: slots, running: running, waiting: sites[site].queue.count) }
-        load.update(slots: slots, running: running, waiting: sites[site].queue.count, now: now)
-        if let work = WorkTracker.report(on: live.map { servers[$0].pacer.work }, now: now) {
+        guard site != 0 else { return load.set(slots: slots, running: running, waiting: sites[site].dispatcher.queued) }
+        load.update(slots: slots, running: running, waiting: sites[site].dispatcher.queued, now: now)
+        if let work = WorkTracker.report(on: live.map { servers[$0].work }, now: now) {
             load.work.apply(work, now: now)
         }
     }
 
-    private func poll() {
-        for server in servers where server.downUntil <= seconds {
-            let engine = server.engine
-            let report = ServerPace.Report(
-                running: engine.running.count, waiting: engine.waiting.count, memoryShare: engine.memoryShare)
-            server.pacer.pace.withLock { $0.onPoll(report, now: now) }
-            if oldRule != .ignoresOutsideLoad { server.pacer.work.observe(report, ownRequests: server.requests.count) }
+    private mutating func offer(_ server: Int) {
+        var offer = ServerOffer(isOpen: servers[server].downUntil <= seconds)
+        offer.slots = Self.slotsPerServer
+        sites[servers[server].site].dispatcher.offer(offer, at: server, work: servers[server].work)
+    }
+
+    private mutating func poll() {
+        for (index, server) in servers.enumerated() where server.downUntil <= seconds {
+            offer(index)
+            guard users.haveMetrics else { continue }
+            let counts = (running: server.engine.running.count, waiting: server.engine.waiting.count)
+            if oldRule != .ignoresOutsideLoad { server.work.observe(counts, ownRequests: server.requests.count) }
+            sites[server.site].dispatcher.onCheck(of: index, isUp: true, size: 1, outside: server.work.outsideLoad)
+            readMetrics(of: index)
         }
         for site in sites.indices where sites[site].stalledUntil <= seconds { report(site: site) }
     }
 
-    private func chooseServer(for request: Int, at site: Int) -> ServerChoice? {
-        var options = liveServers(at: site).map { server in
-            let taken = servers[server].requests.count
-            return ServerChoice.Option(
-                member: server, work: servers[server].pacer.work, pacer: servers[server].pacer, slots: Self.slotsPerServer,
-                taken: taken, occupancy: Double(taken) / Double(Self.slotsPerServer))
+    private mutating func pollForDispatchers() {
+        for (index, server) in servers.enumerated() where sites[server.site].dispatcher.needsPoll(of: index, now: seconds) {
+            readMetrics(of: index)
         }
-        ServerChoice.applyPaces(to: &options, forRow: false, now: now)
-        return ServerChoice(
-            among: options, prompt: requests[request].prompt, answerTokens: requests[request].answerTokens, mayWait: false,
-            now: now)
     }
 
-    private mutating func admitQueued(at site: Int) {
-        let pacers = liveServers(at: site).map { servers[$0].pacer }
-        func canBegin(_ pacer: Pacer) -> Bool { pacer.pace.withLock { $0.roomTokens(forRow: false, now: now) > 0 } }
-        while let request = sites[site].queue.first, pacers.contains(where: canBegin),
-            let server = chooseServer(for: request, at: site)?.member
-        {
-            sites[site].queue.removeFirst()
+    private mutating func readMetrics(of index: Int) {
+        let server = servers[index]
+        var metrics = ServerMetrics(
+            running: server.engine.running.count, waiting: server.engine.waiting.count, memoryShare: server.engine.memoryShare)
+        metrics.memoryTokens = Double(server.engine.hardware.memoryTokens)
+        metrics.tokenCount = server.writtenTokens
+        server.work.observeMemory(usedShare: server.engine.memoryShare, tokens: metrics.memoryTokens)
+        sites[server.site].dispatcher.onPoll(metrics, of: index, now: seconds)
+        dispatch(at: server.site)
+    }
+
+    private mutating func enqueue(_ request: Int, at site: Int) {
+        let wanted = dispatchRequest(request)
+        guard let ticket = sites[site].dispatcher.enqueue(wanted)?.ticket else { preconditionFailure("the queue is full") }
+        requests[request].ticket = ticket
+        sites[site].requests[ticket] = request
+        sites[site].rules.didQueue(wanted, as: ticket)
+        dispatch(at: site)
+    }
+
+    private mutating func release(_ request: Int) {
+        let (site, ticket) = (requests[request].site, requests[request].ticket)
+        sites[site].dispatcher.onEnd(of: ticket)
+        sites[site].requests[ticket] = nil
+        sites[site].rules.didLeave(ticket)
+    }
+
+    /// Call this after each event.
+    private mutating func dispatch(at site: Int) {
+        for ticket in sites[site].dispatcher.dispatch(now: seconds) {
+            sites[site].rules.didSend(ticket, now: seconds)
+            guard let request = sites[site].requests[ticket], let server = sites[site].dispatcher.grant(of: ticket)?.server
+            else { preconditionFailure("a site has no server") }
             send(request, to: server)
         }
-        for pacer in pacers { pacer.work.setQueue(requests: Double(sites[site].queue.count) / Double(pacers.count)) }
+        let dispatcher = sites[site].dispatcher
+        sites[site].rules.checkRoom(at: dispatcher, now: seconds)
+        dispatcher.publishQueue(requests: dispatcher.queue.interactiveCount, seconds: 0)
     }
 
     // MARK: A server
 
     private mutating func send(_ request: Int, to server: Int) {
         let details = requests[request]
-        let pacer = servers[server].pacer
-        let work = pacer.work.begin(details.prompt, isStream: true, now: now)
-        let paced = ServerPace.Request(tokens: work.uncachedTokens, isStream: true)
-        requests[request].atServer = (work, pacer.pace.withLock { $0.begin(paced, now: now) })
+        requests[request].atServer = servers[server].work.begin(details.prompt, isStream: isStream(request), now: now)
         let tokens = Int(details.prompt.tokens)
         let cached = servers[server].cachePrompt(of: details.conversation, tokens: tokens)
         servers[server].requests.insert(request)
@@ -330,9 +399,7 @@ struct IdlingWorld {
 
     private mutating func leave(_ server: Int, _ request: Int, usage: TrackedRequest.Usage) {
         servers[server].requests.remove(request)
-        guard let (work, ticket) = requests[request].atServer.take() else { return }
-        work.end(usage, now: now)
-        servers[server].pacer.pace.withLock { $0.end(ticket, now: now) }
+        requests[request].atServer.take()?.end(usage, now: now)
     }
 
     private mutating func step(_ server: Int) {
@@ -341,6 +408,10 @@ struct IdlingWorld {
             servers[server].engine.add(sequence, now: seconds)
         }
         if servers[server].stalledUntil <= seconds {
+            // A server that reads a chunk writes nothing until its end.
+            let isWriting = servers[server].engine.readingSeconds(tokens: 0, now: seconds) < Self.writingStepSeconds
+                || servers[server].engine.dueAt ?? .infinity <= seconds
+            if isWriting { servers[server].writtenTokens += 1 }
             for event in servers[server].engine.advance(to: seconds) { handle(event, at: server) }
         }
         let state = servers[server]
@@ -355,6 +426,17 @@ struct IdlingWorld {
         return !load.isEmpty && seconds >= load.lowerBound && requests[request].sentAt < load.lowerBound + delay
     }
 
+    private mutating func answerBegan(to request: Int) {
+        guard !requests[request].hasAnswerBegun else { return }
+        let site = requests[request].site
+        requests[request].hasAnswerBegun = true
+        requests[request].atServer?.answerBegan(now: now)
+        sites[site].dispatcher.onAnswer(to: requests[request].ticket, now: seconds)
+        dispatch(at: site)
+        requests[request].atEntry?.answerBegan(now: now)
+        report(site: site)
+    }
+
     private mutating func handle(_ event: SteppingServer.Event, at server: Int) {
         switch event {
         case .began(Self.outsideRequest), .firstToken(Self.outsideRequest), .ended(Self.outsideRequest): break
@@ -365,17 +447,16 @@ struct IdlingWorld {
             let since = max(requests[request].sentAt, servers[server].stalledUntil)
             let readingSeconds = servers.map { $0.engine.readingSeconds(tokens: Double(tokens), now: seconds) }
             rule.check(waitFrom: since, to: seconds, readingSeconds: readingSeconds)
-        case .firstToken(let request):
-            guard let (work, ticket) = requests[request].atServer else { return }
-            requests[request].hasAnswerBegun = true
-            work.answerBegan(now: now)
-            servers[server].pacer.pace.withLock { $0.onFirstToken(of: ticket, now: now) }
-            requests[request].atEntry?.answerBegan(now: now)
-            report(site: servers[server].site)
+        case .firstToken(let request): if isStream(request) { answerBegan(to: request) }
         case .ended(let request):
+            answerBegan(to: request)
             let usage = TrackedRequest.Usage(answerTokens: requests[request].answerTokens)
             leave(server, request, usage: usage)
+            release(request)
+            dispatch(at: servers[server].site)
             endAttempt(of: request, usage: usage)
+            let lane = requests[request].lane
+            if lane != .row { heavyUsers.end(model: 0, user: users.user(of: requests[request].client), wasHeavy: lane == .heavy) }
             sites[servers[server].site].candidate.load.succeeded(now: now)
             ask(client: requests[request].client)
         }

@@ -1,0 +1,54 @@
+import Base
+import CLinux
+import Dispatching
+import Selection
+import Transport
+
+/// Tells the dispatcher of the model's servers, and asks it about them.
+extension Gate {
+    /// The server of a model that has no pool.
+    static let onlyServer: ServerID = 0
+
+    func offer(_ offer: ServerOffer, at server: ServerID, work: WorkTracker) {
+        update { state, _ in state.dispatcher.offer(offer, at: server, work: work) }
+    }
+
+    func remove(server: ServerID) { update { state, _ in state.dispatcher.remove(server: server) } }
+
+    func observe(_ report: ServerMetrics?, of server: ServerID) {
+        update { $0.dispatcher.onPoll(report, of: server, now: $1.dispatchSeconds) }
+    }
+
+    func observeCheck(of server: ServerID, isUp: Bool, size: Int, outside: OutsideLoad) {
+        state.withLock { $0.dispatcher.onCheck(of: server, isUp: isUp, size: size, outside: outside) }
+    }
+
+    /// Grants a wait as soon as any server may need quick polls. A later wait of the same poller replaces it.
+    package func notifyOfPolls(_ waiter: OneShotWaiter, for poller: ObjectIdentifier) {
+        state.withLock { state in
+            if state.dispatcher.mayNeedPolls { waiter.grant() } else { state.pollers[poller] = waiter }
+        }
+    }
+
+    package func stopNotifying(_ poller: ObjectIdentifier) { state.withLock { $0.pollers[poller] = nil } }
+
+    func needsPoll(of server: ServerID, now: UInt64) -> Bool {
+        state.withLock { $0.dispatcher.needsPoll(of: server, now: now.dispatchSeconds) }
+    }
+
+    /// What a request would meet at the server that it would get now.
+    package func outlook(for request: DispatchRequest, now: UInt64) -> Outlook? {
+        state.withLock { $0.dispatcher.outlook(for: request, now: now.dispatchSeconds, clock: now) }
+    }
+
+    /// The server for a request that needs no slot.
+    package func preferredServer(for request: DispatchRequest, now: UInt64) -> Dispatcher.Grant {
+        state.withLock { $0.dispatcher.preferredServer(for: request, now: now.dispatchSeconds) }
+    }
+
+    func saturatedRunning(at server: ServerID) -> Int? { state.withLock { $0.dispatcher.saturatedRunning(at: server) } }
+
+    func hasServer(for needs: ServerNeeds, now: UInt64) -> Bool {
+        state.withLock { $0.dispatcher.countSuitable(for: needs, now: now.dispatchSeconds) > 0 }
+    }
+}

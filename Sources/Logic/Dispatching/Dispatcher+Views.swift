@@ -1,0 +1,85 @@
+import Gossip
+import Selection
+
+/// What others ask of a dispatcher. None of it changes a decision.
+extension Dispatcher {
+    /// Why the next interactive request waits, or else the rows. Nil if the queue is empty.
+    package func waitCause(now: Double) -> WaitCause? {
+        guard queued > 0 else { return nil }
+        let isGuest = queue.interactiveCount == 0
+        let first = (isGuest ? guestQueue : queue).first(isRow: false) { $0.request }
+        return first.map { waitCause(of: $0.result, now: now) } ?? .batch
+    }
+
+    /// Why a request cannot be sent now.
+    package func waitCause(of request: borrowing DispatchRequest, now: Double) -> WaitCause {
+        guard hasSlot(isGuest: request.isGuest, now: now) else { return .slots }
+        if case .wait(let cause) = places.place(request, now: now) { return cause }
+        // It waits for its turn behind others, who take the room that a server gets.
+        return settings.countsPrompts ? .prompts : .slots
+    }
+
+    /// Whether another row should wait here for a server. More than keep the servers busy would only be kept from other sites.
+    package func wantsRow(now: Double) -> Bool {
+        var servers = 0
+        var tokens = 0.0
+        for place in places.all where place.offer.isOpen {
+            servers += place.size
+            if place.light == 0 { tokens += place.window.confirmedTokens(now: now) }
+        }
+        let rows = queue.rowCount + guestQueue.rowCount
+        let rowTokens = Double(queue.rowTokens + guestQueue.rowTokens)
+        return rows < Rules.Rows.minWaiting * servers || rowTokens < Rules.Rows.waitingWindows * tokens
+    }
+
+    /// The server for a request that takes no slot.
+    package func preferredServer(for request: borrowing DispatchRequest, now: Double) -> Grant {
+        let server = places.cheapest(for: request, now: now).map { places.all[$0].id }
+        return Grant(server: server, hasOther: places.countSuitable(for: request.needs, now: now) > 1)
+    }
+
+    /// The servers that could run a request.
+    package func countSuitable(for needs: ServerNeeds, now: Double) -> Int { places.countSuitable(for: needs, now: now) }
+
+    /// Whether any server is to be polled every `Rules.Window.pollSeconds`, or may be soon.
+    package var mayNeedPolls: Bool { settings.countsPrompts && places.all.contains { $0.needsPolls(isAwaited: isAwaited) } }
+
+    package func needsPoll(of server: ServerID, now: Double) -> Bool {
+        guard let index = places.index(of: server), places.all[index].needsPolls(isAwaited: isAwaited) else { return false }
+        // Most prompts of a quiet server are answered before a poll could confirm them.
+        return isAwaited || places.all[index].window.unread.contains { now - $0.sentAt >= Rules.Window.pollSeconds }
+    }
+
+    /// How many requests a server ran when it could take no more; nil if that has not happened.
+    package func saturatedRunning(at server: ServerID) -> Int? {
+        places.index(of: server).flatMap { places.all[$0].saturatedOpen }
+    }
+
+    /// What a request would meet at the server that it would get, for the choice of a site.
+    package func outlook(for request: borrowing DispatchRequest, now: Double, clock: UInt64) -> Outlook? {
+        guard let prompt = request.prompt, let index = places.cheapest(for: request, now: now) else { return nil }
+        var outlook = places.all[index].work.outlook(for: prompt, now: clock)
+        guard places.hasBulk else { return outlook }
+        let servers = Double(places.all.reduce(0) { $1.offer.isOpen ? $0 + $1.size : $0 })
+        if request.lane == .heavy {
+            outlook.addQueued(requests: Double(queue.count) / servers)
+        } else if request.lane == .light, settings.countsPrompts {
+            let size = Double(places.all[index].size)
+            let queuedTokens = Double(queue.lightCount * request.promptTokens) / servers
+            outlook.passBulk(
+                requests: Double(places.all[index].open - places.all[index].light) / size,
+                leavingTokens: places.all[index].window.unreadLightTokens + queuedTokens)
+        }
+        return outlook
+    }
+
+    /// Lets the choice of a site count the requests that have a slot and wait for a server.
+    ///
+    /// - Parameter seconds: their expected wait, if it is not for prompts.
+    package func publishQueue(requests: Int, seconds: Double) {
+        let open = places.all.count { $0.offer.isOpen }
+        for place in places.all {
+            place.work.setQueue(requests: place.offer.isOpen ? Double(requests) / Double(open) : 0, seconds: seconds)
+        }
+    }
+}

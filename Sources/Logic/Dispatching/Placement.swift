@@ -1,0 +1,172 @@
+import Gossip
+import Selection
+
+/// Where one request goes now, or why it waits.
+enum Placement {
+    case server(index: Int, cachedTokens: Double, hasOther: Bool)
+    /// It gets only a slot: the model has no server that suits it.
+    case slot
+    case wait(WaitCause)
+}
+
+/// A model's servers, and the choice among them.
+struct Places: Sendable {
+    /// One server's terms for one request.
+    private struct Option {
+        var index = -1
+        var cachedTokens = 0.0
+        var cost = Double.infinity
+    }
+
+    /// Which of the servers that support a request are considered for it.
+    private struct Filter {
+        var admitsEjected = true
+        var admitsAvoided = true
+    }
+
+    /// In the pool's order.
+    var all: [Place] = []
+    /// If false, a server has room while it has a free slot.
+    let countsPrompts: Bool
+    /// Whether any bulk request runs or waits.
+    var hasBulk = false
+
+    func index(of id: ServerID) -> Int? { all.firstIndex { $0.id == id } }
+
+    func obstacle(at index: Int, for lane: Lane, now: Double) -> WaitCause? {
+        if countsPrompts { return all[index].obstacle(for: lane, now: now) }
+        return all[index].open < all[index].offer.slots ? nil : .slots
+    }
+
+    /// False only if every request of the lane would have to wait.
+    func mayHaveRoom(for lane: Lane, now: Double) -> Bool {
+        let hasRoom = all.indices.contains { all[$0].offer.isOpen && obstacle(at: $0, for: lane, now: now) == nil }
+        return hasRoom || !all.contains { $0.offer.isOpen }
+    }
+
+    // MARK: Which servers may run a request
+
+    private func filter(for needs: borrowing ServerNeeds, now: Double) -> Filter {
+        var filter = Filter()
+        guard all.count > 1 else { return filter }
+        filter.admitsEjected = !all.indices.contains { !all[$0].offer.isEjected && all[$0].offer.supports(needs) }
+        let strict = Filter(admitsEjected: filter.admitsEjected, admitsAvoided: false)
+        filter.admitsAvoided = !all.indices.contains { admits($0, needs, strict, now: now) }
+        return filter
+    }
+
+    private func admits(_ index: Int, _ needs: borrowing ServerNeeds, _ filter: Filter, now: Double) -> Bool {
+        guard filter.admitsEjected || !all[index].offer.isEjected else { return false }
+        guard filter.admitsAvoided || now >= all[index].offer.avoidedUntil else { return false }
+        return all[index].offer.supports(needs) && all[index].offer.outlasts(needs, now: now)
+            && !needs.excluded.contains(all[index].id)
+    }
+
+    /// The servers that could run a request, now or after another has failed it.
+    func countSuitable(for needs: borrowing ServerNeeds, now: Double) -> Int {
+        let filter = Filter(admitsEjected: filter(for: needs, now: now).admitsEjected)
+        return all.indices.count { admits($0, needs, filter, now: now) }
+    }
+
+    // MARK: Which of them does
+
+    /// The cheapest server with room, unless it pays to wait for a cheaper one.
+    func place(_ request: borrowing DispatchRequest, now: Double) -> Placement {
+        let needs = request.needs
+        let filter = filter(for: needs, now: now)
+        let leastSent = leastSentTokens
+        var best = Option()
+        var ready = Option()
+        var cause = WaitCause.slots
+        for index in all.indices where admits(index, needs, filter, now: now) {
+            let option = option(index, for: request, leastSent: leastSent)
+            let obstacle = obstacle(at: index, for: request.lane, now: now) ?? memoryObstacle(option, request, now: now)
+            if option.cost < best.cost {
+                best = option
+                cause = obstacle ?? cause
+            }
+            if obstacle == nil, option.cost < ready.cost { ready = option }
+        }
+        guard best.index >= 0 else { return .slot }
+        guard ready.index >= 0 else { return .wait(cause) }
+        if ready.index != best.index, now < request.endOfWait(seconds: patience(for: best, over: ready, request.lane)) {
+            return .wait(best.cachedTokens > ready.cachedTokens ? .cache : cause)
+        }
+        let hasOther = all.count > 1 && countSuitable(for: needs, now: now) > 1
+        return .server(index: ready.index, cachedTokens: ready.cachedTokens, hasOther: hasOther)
+    }
+
+    /// The server that a request would get if all had room.
+    func cheapest(for request: borrowing DispatchRequest, now: Double) -> Int? {
+        let needs = request.needs
+        let filter = filter(for: needs, now: now)
+        let leastSent = leastSentTokens
+        var best = Option()
+        for index in all.indices where admits(index, needs, filter, now: now) {
+            let option = option(index, for: request, leastSent: leastSent)
+            if option.cost < best.cost { best = option }
+        }
+        return best.index >= 0 ? best.index : nil
+    }
+
+    var leastSentTokens: Double { all.reduce(.infinity) { $1.offer.isOpen ? min($0, $1.sentTokens) : $0 } }
+
+    private func cachedTokens(of request: borrowing DispatchRequest, at index: Int) -> Double {
+        guard let prompt = request.prompt else { return 0 }
+        let cached = all[index].work.cachedTokens(of: prompt, isContested: request.lane == .heavy)
+        return min(cached, Double(request.promptTokens))
+    }
+
+    /// A prompt and its answer hold up each request at the server, and wait for its unread prompts.
+    private func option(_ index: Int, for request: borrowing DispatchRequest, leastSent: Double) -> Option {
+        let cached = cachedTokens(of: request, at: index)
+        let newTokens = Double(request.promptTokens) - cached
+        let size = Double(all[index].size)
+        let others = all[index].outside.running + all[index].outside.waiting
+        var crowd = Double(all[index].open + others) / size
+        if hasBulk, countsPrompts, request.lane == .light {
+            // Light requests keep to the first few servers, and so leave the others to the bulk.
+            let light = Double(all[index].light + others) / size
+            crowd = max(light, Rules.Share.laneRequests) + Rules.Share.laneStep * Double(index)
+        }
+        var cost = (newTokens + WorkEstimator.answerAsPromptTokens) * (1 + crowd)
+        cost += Rules.Cost.unreadWeight * all[index].window.unreadTokens / size
+        // Idle servers take turns at new text, so that even a single client uses all their caches.
+        if crowd == 0 { cost += min(all[index].sentTokens - leastSent, newTokens) }
+        return Option(index: index, cachedTokens: cached, cost: cost)
+    }
+
+    /// How long a request waits for the cheapest server, although another has room.
+    private func patience(for best: Option, over ready: Option, _ lane: Lane) -> Double {
+        let forCache = Rules.Cost.cachePatience * (best.cachedTokens - ready.cachedTokens) / Rules.nominalSpeed
+        let leavesLane = hasBulk && countsPrompts && lane == .light && all[best.index].light > 0 && all[ready.index].light == 0
+        let joinsQueue = all[ready.index].outside.waiting > all[best.index].outside.waiting
+        return max(forCache, leavesLane || joinsQueue ? Rules.Cost.calmPatienceSeconds : 0)
+    }
+
+    private func memoryObstacle(_ option: Option, _ request: borrowing DispatchRequest, now: Double) -> WaitCause? {
+        guard request.lane == .heavy, countsPrompts else { return nil }
+        let newTokens = Double(request.promptTokens) - option.cachedTokens
+        let mayGo = all[option.index].fits(newTokens: newTokens) || now >= request.dueAt(newTokens: newTokens)
+        return mayGo ? nil : .memory
+    }
+
+    /// A heavy request is due the later, the more a server has to read of it. All others keep their order.
+    func dueAt(of request: borrowing DispatchRequest) -> Double {
+        guard request.lane == .heavy, countsPrompts else { return request.arrivedAt }
+        var cached = 0.0
+        for index in all.indices where all[index].offer.isOpen { cached = max(cached, cachedTokens(of: request, at: index)) }
+        return request.dueAt(newTokens: Double(request.promptTokens) - cached)
+    }
+}
+
+extension DispatchRequest {
+    /// No preference may use up more than half of the time that the request has.
+    fileprivate func endOfWait(seconds: Double) -> Double {
+        arrivedAt + min(seconds, Rules.Order.maxDelaySeconds, (givesUpAt - arrivedAt) / 2)
+    }
+
+    fileprivate func dueAt(newTokens: Double) -> Double {
+        endOfWait(seconds: Rules.Order.overtaking * newTokens / Rules.nominalSpeed)
+    }
+}

@@ -1,0 +1,135 @@
+import APITypes
+import Base
+import Dispatching
+import Gossip
+import LocalModels
+import Selection
+import Transport
+
+/// Gets a request its slot and its server from the model's gate. After a success, wrap `request.admission` in a `Slot` at once, so that it is
+/// released.
+extension LocalRunner {
+    /// Admits a request if it need not wait.
+    @inline(never)
+    func enterNow(_ model: LocalModel, _ request: InferenceRequest, queues: Bool) -> Bool {
+        let site = request.inFlight.peer?.siteName
+        let otherSite = site == state.me.siteName ? nil : site
+        model.pool?.noteArrival(of: request.inFlight.user?.identity, from: otherSite, request.priority)
+        request.isGuest = otherSite != nil && model.gate.putsOwnersFirst
+        request.admission = nil
+        guard request.needsSlot else { return true }
+        request.admission = model.gate.tryEnter(admissionRequest(of: request, at: model, queues: queues))
+        return request.admission != nil
+    }
+
+    /// Queues after `enterNow` has failed, or rejects the request. Returns nil if it got a slot.
+    ///
+    /// - Parameters:
+    ///   - queues: whether it may wait for a slot. Any request that has one may wait until a server can begin it.
+    ///   - entry: the entry site.
+    @inline(never)
+    func queue(_ request: InferenceRequest, at model: LocalModel, _ queues: Bool, from entry: String) async -> Attempt? {
+        var wanted = admissionRequest(of: request, at: model, queues: queues)
+        wanted.dispatch.turn.weigh(site: entry, project: request.project, by: model.gate.settings.weights)
+        request.didQueue(in: state)
+        defer { request.inFlight.isQueued = false }
+        do throws(Gate.Refusal) {
+            let (admission, wait) = try await model.gate.enter(wanted, for: request.cancellation)
+            request.admission = admission
+            request.note(wait)
+            return nil
+        } catch {
+            return attempt(after: error, request, at: model, queues: queues)
+        }
+    }
+
+    /// Lets a request that has its slot wait for a server. Returns nil if it may go on.
+    ///
+    /// - Parameter tried: the servers that it must not get.
+    @inline(never)
+    func requeue(_ request: InferenceRequest, at model: LocalModel, queues: Bool, excluding tried: [InferenceServer] = [])
+        async -> Attempt?
+    {
+        guard let admission = request.admission else { return nil }
+        var wanted = admissionRequest(of: request, at: model, queues: queues)
+        wanted.dispatch.needs.excluded = tried.map(\.id)
+        request.inFlight.awaitAnswerAgain()
+        do throws(Gate.Refusal) {
+            request.admission = try await model.gate.reenter(admission, as: wanted, for: request.cancellation)
+            return nil
+        } catch {
+            return attempt(after: error, request, at: model, queues: queues)
+        }
+    }
+
+    private func attempt(after refusal: Gate.Refusal, _ request: InferenceRequest, at model: LocalModel, queues: Bool)
+        -> Attempt
+    {
+        let seconds = model.gate.retryAfterSeconds
+        switch refusal {
+        case .queueFull, .late:
+            guard !queues, request.priority == .interactive else { fallthrough }
+            // A plain refusal would contradict the free slots that the site reports, and count as its failure.
+            var failure = RoutingFailure(
+                .overloaded, status: 503, "\(model.id) is at capacity at site \(state.me.site)", retryAfterSeconds: seconds)
+            failure.isAtCapacity = true
+            return .failed(failure)
+        case .full: return .refused(retryAfterSeconds: seconds)
+        case .closed: return .failed(.stale("site \(state.me.site) has just released \(model.id)"))
+        case .timedOut:
+            if request.loop.now >= request.deadline { return .failed(.deadline) }
+            let message = "no slot for \(model.id) became free at site \(state.me.site) in time"
+            return .failed(RoutingFailure(.overloaded, status: 503, message, retryAfterSeconds: seconds))
+        case .clientGone: return request.inFlight.cancelledAttempt()
+        }
+    }
+
+    func admissionRequest(of request: InferenceRequest, at model: LocalModel, queues: Bool) -> AdmissionRequest {
+        var dispatch = DispatchRequest(lane: request.lane, turn: Turn(user: request.userKey))
+        dispatch.isGuest = request.isGuest
+        // Sound and pictures have no tokens to count.
+        if request.route.generatesText || request.prompt != nil { dispatch.promptTokens = request.needs.promptTokens }
+        dispatch.totalTokens = request.needs.promptTokens + request.needs.answerTokens
+        dispatch.prompt = request.prompt
+        dispatch.isStream = request.isStream
+        dispatch.arrivedAt = request.startedAt.dispatchSeconds
+        if model.pool != nil {
+            let seconds = state.choice.secondsToFinish(request.needs, at: model.gate.load.sample())
+            dispatch.needs = ServerNeeds(request.needs, of: model, seconds: seconds)
+        }
+        var wanted = AdmissionRequest(dispatch, deadline: request.deadline)
+        wanted.patience = request.patience
+        wanted.waitsForSlot = queues
+        return wanted
+    }
+}
+
+extension InferenceRequest {
+    var lane: Lane { Lane(priority, needs) }
+
+    /// A shorter wait is not worth a header, in seconds.
+    private static let minReportedWait = 0.1
+
+    fileprivate func note(_ wait: Gate.Wait?) {
+        guard let wait, wait.seconds >= Self.minReportedWait else { return }
+        attempt.wait = wait
+        guard sink.isHeadCommitted, let text = waitText else { return }
+        attempt.originComment = (attempt.originComment ?? "") + EventComment.of(["X-Mesh-Wait: \(text)"])
+    }
+
+    /// Tells the user how long the request has waited at this node, and why.
+    @inline(never)
+    func reportWait(to sink: any ResponseSink) { if let text = waitText { sink.field("X-Mesh-Wait", text) } }
+
+    private var waitText: String? {
+        guard let wait = attempt.wait else { return nil }
+        let tenths = Int(wait.seconds * 10)
+        return "seconds=\(tenths / 10).\(tenths % 10); cause=\(wait.cause.rawValue); lane=\(lane.rawValue)"
+    }
+}
+
+extension Lane {
+    init(_ priority: Priority, _ needs: borrowing RequestNeeds) {
+        if priority == .batch { self = .row } else { self = needs.isHeavy ? .heavy : .light }
+    }
+}
