@@ -136,7 +136,7 @@ package struct Dispatcher: Sendable {
     /// Records the first token of a stream, or a whole answer.
     package mutating func onAnswer(to ticket: Ticket, now: Double) {
         guard let index = entries[ticket]?.grant?.server.flatMap(places.index) else { return }
-        places.all[index].window.confirm(ticket, now: now)
+        places.all[index].onAnswer(to: ticket, now: now)
     }
 
     /// Records that a request is no longer at its server. It keeps its slot.
@@ -267,7 +267,8 @@ package struct Dispatcher: Sendable {
             switch placement {
             case .wait: return nil
             case .slot: return (placement, FairQueue.cost(tokens: next.request.totalTokens))
-            case .server(_, let cached, _): return (placement, FairQueue.cost(tokens: next.request.totalTokens - Int(cached)))
+            case .server(_, let cached, _):
+                return (placement, FairQueue.cost(tokens: next.request.totalTokens - Int(cached)))
             }
         }
     }

@@ -22,6 +22,8 @@ struct Place: Sendable {
     /// When all prompts are back within their share of the time, and when bulk has a right to its own.
     private var readAt = 0.0
     private var bulkAt = 0.0
+    /// When the last bulk prompt beside light requests was sent, and the tokens that the server reads in that one's share.
+    private var lastBulk = (sentAt: 0.0, tokens: 0.0)
     /// How many requests it ran when it could take no more; nil if that has not happened.
     private(set) var saturatedOpen: Int?
     private var fullSince: Double?
@@ -52,11 +54,14 @@ struct Place: Sendable {
     private func shortage(isBulk: Bool, now: Double) -> WaitCause? {
         // Holding requests back would only let another client pass them, so its queue is matched one for one.
         if window.unread.count < outside.waiting { return nil }
-        if memoryShare > (isBulk ? Rules.Memory.maxForBulk : Rules.Memory.maxForLight) { return .memory }
+        // Bulk has stricter limits, from its second request on. Otherwise a steady flow of light requests would starve it.
+        let holdsBulk = isBulk && open > light
+        if memoryShare > (holdsBulk ? Rules.Memory.maxForBulk : Rules.Memory.maxForLight) { return .memory }
         if window.unread.count < size { return nil }
         // Bulk that waits at the server must not keep light requests at the node.
-        let unread = isBulk ? window.unreadTokens : window.unreadLightTokens
-        let minTokens = isBulk ? Rules.Window.minBulkTokens : Rules.Window.minLightTokens
+        let awaitsBulk = isBulk && window.unreadTokens > window.unreadLightTokens
+        let unread = awaitsBulk ? window.unreadTokens : window.unreadLightTokens
+        let minTokens = awaitsBulk ? Rules.Window.minBulkTokens : Rules.Window.minLightTokens
         let hasRoom = unread < minTokens * Double(size) || unread < window.confirmedTokens(now: now)
         return hasRoom ? nil : .prompts
     }
@@ -81,9 +86,17 @@ struct Place: Sendable {
             readAt = 0
             return
         }
-        let seconds = prompt.tokens / window.speed
-        readAt = max(readAt, now) + seconds / Rules.Share.maxReading
-        if let bulkShare { bulkAt = now + seconds / bulkShare }
+        let speed = window.speed
+        readAt = max(readAt, now) + prompt.tokens / speed / Rules.Share.maxReading
+        guard let bulkShare else { return }
+        lastBulk = (now, prompt.tokens / bulkShare)
+        bulkAt = now + lastBulk.tokens / speed
+    }
+
+    mutating func onAnswer(to ticket: Int, now: Double) {
+        window.confirm(ticket, now: now)
+        // The speed may have been that of a stall.
+        if bulkAt > now { bulkAt = min(bulkAt, lastBulk.sentAt + lastBulk.tokens / window.speed) }
     }
 
     /// - Parameters:

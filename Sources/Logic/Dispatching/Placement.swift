@@ -124,13 +124,15 @@ struct Places: Sendable {
         let size = Double(all[index].size)
         let others = all[index].outside.running + all[index].outside.waiting
         var crowd = Double(all[index].open + others) / size
+        var unread = all[index].window.unreadTokens
         if hasBulk, countsPrompts, request.lane == .light {
             // Light requests keep to the first few servers, and so leave the others to the bulk.
             let light = Double(all[index].light + others) / size
             crowd = max(light, Rules.Share.laneRequests) + Rules.Share.laneStep * Double(index)
+            unread = all[index].window.unreadLightTokens
         }
         var cost = (newTokens + WorkEstimator.answerAsPromptTokens) * (1 + crowd)
-        cost += Rules.Cost.unreadWeight * all[index].window.unreadTokens / size
+        cost += Rules.Cost.unreadWeight * unread / size
         // Idle servers take turns at new text, so that even a single client uses all their caches.
         if crowd == 0 { cost += min(all[index].sentTokens - leastSent, newTokens) }
         return Option(index: index, cachedTokens: cached, cost: cost)
@@ -139,7 +141,8 @@ struct Places: Sendable {
     /// How long a request waits for the cheapest server, although another has room.
     private func patience(for best: Option, over ready: Option, _ lane: Lane) -> Double {
         let forCache = Rules.Cost.cachePatience * (best.cachedTokens - ready.cachedTokens) / Rules.nominalSpeed
-        let leavesLane = hasBulk && countsPrompts && lane == .light && all[best.index].light > 0 && all[ready.index].light == 0
+        let leavesLane =
+            hasBulk && countsPrompts && lane == .light && all[best.index].light > 0 && all[ready.index].light == 0
         let joinsQueue = all[ready.index].outside.waiting > all[best.index].outside.waiting
         return max(forCache, leavesLane || joinsQueue ? Rules.Cost.calmPatienceSeconds : 0)
     }

@@ -12,6 +12,8 @@ struct PromptWindow: Sendable {
         let sentAt: Double
         /// The polls that have shown the server at work since the prompt left its queue.
         fileprivate(set) var polls = 0
+        /// Whether no other prompt was unread when it was sent.
+        fileprivate(set) var wasAlone = false
     }
 
     /// The latest values of one measurement.
@@ -32,8 +34,10 @@ struct PromptWindow: Sendable {
     private var confirmed: [(at: Double, tokens: Double)] = []
     private var delays = Samples()
     private var speeds = Samples()
-    /// The shortest recent wait for a confirmation: the way to the server and back, and one step.
+    /// The shortest recent wait of a prompt that was alone, less its reading: the way to the server and back, and one step.
     private var delaySeconds = 0.0
+    /// When an answer last confirmed a prompt.
+    private var answeredAt = 0.0
 
     /// The tokens that the server has confirmed in the last half second.
     func confirmedTokens(now: Double) -> Double {
@@ -48,6 +52,8 @@ struct PromptWindow: Sendable {
     }
 
     mutating func add(_ prompt: Prompt) {
+        var prompt = prompt
+        prompt.wasAlone = unread.isEmpty
         unread.append(prompt)
         unreadTokens += prompt.tokens
         if !prompt.isBulk { unreadLightTokens += prompt.tokens }
@@ -55,7 +61,9 @@ struct PromptWindow: Sendable {
 
     /// Records the first token or the whole answer. Does nothing if the prompt is confirmed already.
     mutating func confirm(_ ticket: Int, now: Double) {
-        if let index = unread.firstIndex(where: { $0.ticket == ticket }) { confirm(at: index, isTimed: true, now: now) }
+        guard let index = unread.firstIndex(where: { $0.ticket == ticket }) else { return }
+        answeredAt = now
+        confirm(at: index, isTimed: true, now: now)
     }
 
     /// Forgets a prompt whose request has ended without an answer.
@@ -63,9 +71,11 @@ struct PromptWindow: Sendable {
         if let index = unread.firstIndex(where: { $0.ticket == ticket }) { remove(at: index) }
     }
 
-    /// Confirms the streams of a server without metrics that have been silent for too long.
+    /// Confirms the streams of a server without metrics that has had the time to read them, and answers none.
     mutating func confirmOverdue(now: Double) {
-        while let oldest = unread.first, now - oldest.sentAt >= Rules.Window.overdueSeconds {
+        while let oldest = unread.first {
+            let readAt = max(oldest.sentAt, answeredAt) + oldest.tokens / Rules.nominalSpeed
+            guard now >= readAt + Rules.Window.silentSeconds else { return }
             confirm(at: 0, isTimed: false, now: now)
         }
     }
@@ -88,7 +98,7 @@ struct PromptWindow: Sendable {
             if isRead, !prompt.isStream {
                 confirm(at: index, isTimed: true, now: now)
             } else if isOverdue, isRead || isRunning {
-                confirm(at: index, isTimed: true, now: now)
+                confirm(at: index, isTimed: false, now: now)
             }
         }
     }
@@ -101,7 +111,9 @@ struct PromptWindow: Sendable {
             let speed = prompt.tokens / seconds
             speeds.add(prompt.isCompared ? speed : min(speed, Rules.nominalSpeed))
         }
-        delays.add(min(seconds, Rules.Window.overdueSeconds))
+        if prompt.wasAlone {
+            delays.add(min(max(seconds - prompt.tokens / Rules.nominalSpeed, 0), Rules.Window.silentSeconds))
+        }
         if let newest = confirmed.last, now - newest.at < Rules.Window.sliceSeconds {
             confirmed[confirmed.count - 1].tokens += prompt.tokens
             return

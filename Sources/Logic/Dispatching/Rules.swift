@@ -18,6 +18,8 @@ package enum Rules {
         static let pollsToConfirm = 2
         /// Some servers hold a first token back while the model thinks or calls a tool. After this time, other evidence counts.
         static let overdueSeconds = 1.0
+        /// A server without metrics has no other evidence. After this long without an answer, its prompts count as read.
+        static let silentSeconds = 2.0
         /// The delays and speeds of this many prompts are remembered.
         static let samples = 32
         /// A poll is too coarse to time a shorter prompt.

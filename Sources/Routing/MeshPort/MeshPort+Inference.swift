@@ -115,7 +115,8 @@ extension MeshPort {
 
     /// Whether to read the body before the request waits, so that the dispatcher knows its prompt. A body that its node holds back stays there
     /// while the request waits for a slot, and no body is read only to be refused.
-    private func readsFirst(_ request: InferenceRequest, _ model: LocalModel, queues: Bool, _ exchange: HTTPExchange) -> Bool {
+    private func readsFirst(_ request: InferenceRequest, _ model: LocalModel, queues: Bool, _ exchange: HTTPExchange) -> Bool
+    {
         if queues { return !exchange.request.head.expectsContinue }
         let isGuest = model.gate.putsOwnersFirst && request.inFlight.peer?.siteName != state.me.siteName
         return model.gate.hasSlot(for: request.priority, isGuest: isGuest, now: request.loop.now)

@@ -193,7 +193,8 @@ public final class Router: Sendable {
         let (now, random) = (request.loop.now, state.random(request.worker))
         let step = progress.slot.trail.next(
             &progress.attemptPlan, state.choice, for: request.needs, prompt: request.prompt,
-            pool: routes.homeOutlook(for: request.prompt, request.needs, request.priority, now: now), now: now, random: &random.generator)
+            pool: routes.homeOutlook(for: request.prompt, request.needs, request.priority, now: now), now: now,
+            random: &random.generator)
         guard let step else { return nil }
         let expectation = request.prompt == nil ? nil : progress.slot.trail.expectation(state.choice)
         if recorder.isTracing { request.trace?.beginAttempt(progress.receipt) }

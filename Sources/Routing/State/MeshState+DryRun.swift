@@ -20,7 +20,8 @@ extension MeshState {
         // A prompt without text is cached nowhere.
         let prompt = PromptPrefixes(PromptPrefixes.Builder(for: prefixes), tokens: needs.contextTokens)
         let step = trail.next(
-            &attemptPlan, choice, for: needs, prompt: prompt, pool: routes.homeOutlook(for: prompt, needs, .interactive, now: now),
+            &attemptPlan, choice, for: needs, prompt: prompt,
+            pool: routes.homeOutlook(for: prompt, needs, .interactive, now: now),
             now: now, random: &random)
         return (step, trail.candidateSnapshots(choice))
     }

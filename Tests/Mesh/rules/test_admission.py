@@ -242,7 +242,7 @@ def test_fields_that_a_node_writes(line: Line, identity: Identity):
     ("Meshnode_Deadline", "99999999999999999999999.000"), ("Meshnode_Deadline", "nan"), ("Meshnode_Deadline", "5"),
     ("Meshnode_Tokens", "-5"), ("Meshnode_Tokens", "prompt=-5; answer=1"),
     ("Meshnode_Tokens", "prompt=99999999999999999999; answer=1"), ("Meshnode_Tokens", "prompt=1"),
-    ("Meshnode_User", "u" * 2000), ("Meshnode_Model", "m" * 2000),
+    ("Meshnode_Lane", "first"), ("Meshnode_User", "u" * 2000), ("Meshnode_Model", "m" * 2000),
     # In other letters, so that it stands beside the one that is always sent.
     ("MESHNODE_ADMISSION", "queue"), ("MESHNODE_MODEL", CHAT_MODEL), ("MESHNODE_REQUEST_ID", "other"),
 ])

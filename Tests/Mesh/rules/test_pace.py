@@ -176,6 +176,30 @@ def test_status_and_top_say_why_requests_wait(stack, tmp_path):
     assert statuses(futures) == [200] * 21
 
 
+@pytest.mark.parametrize("enters_at_server", [True, False])
+def test_a_heavy_user_waits_for_a_light_one_and_everybody_is_told(stack, tmp_path, enters_at_server):
+    site = Site(stack, tmp_path, gossip={"loadIntervalSeconds": 0.2})
+    entry = site.node if enters_at_server else site.sites.add("gpu", "n2")
+    wait_for("the model is known", lambda: entry.read("/mesh/catalog")["models"], SECONDS)
+    light = site.send("light", token=USER_TOKENS[1])
+    headers = {"Authorization": f"Bearer {USER_TOKENS[0]}"}
+    agents = []
+    for number in range(40):
+        agents.append(site.threads.submit(entry.ask, f"agent{number}", headers=headers))
+        site.await_requests(number + 2)
+    # Beside a light request, a server runs 32 others.
+    assert len(site.server.arrivals) == 33
+    wait_for("status", lambda: "8 as a heavy user's" in site.node.command("status").stdout, SECONDS)
+    for command in (["status"], ["top", "--once"]):
+        assert re.search(r"heavy user: \S+ has 40 requests open for m", entry.command(*command).stdout)
+    site.await_polls(site.server)
+    site.open()
+    assert statuses([light, *agents]) == [200] * 41
+    assert re.fullmatch(r"seconds=\d+\.\d; cause=heavy; lane=heavy", agents[-1].result().headers["x-mesh-wait"])
+    assert "x-mesh-wait" not in light.result().headers
+    wait_for("nobody is heavy", lambda: "heavyUsers" not in entry.read("/mesh/load"), SECONDS)
+
+
 @pytest.mark.parametrize("stream", [True, False])
 @pytest.mark.parametrize("enters_at_slow", [True, False])
 def test_queued_requests_move_to_a_site_that_becomes_free(stack, tmp_path, enters_at_slow, stream):

@@ -101,7 +101,9 @@ private func served(
         var tokens = senders.map { _ in 0.0 }
         let order = served(senders, rounds: 4000, weights: weights) { _ in .random(in: 300...4000, using: &random) }
         for (index, cost) in order { tokens[index] += cost }
-        for (got, weight) in zip(tokens, [0.5, 2, 1, 1]) { #expect(abs(got / tokens.reduce(0, +) * 4.5 / weight - 1) < 0.02) }
+        for (got, weight) in zip(tokens, [0.5, 2, 1, 1]) {
+            #expect(abs(got / tokens.reduce(0, +) * 4.5 / weight - 1) < 0.02)
+        }
     }
 
     /// A user who sends one large request at a time still pays for each.
@@ -168,19 +170,18 @@ private func served(
     }
 
     /// Extreme estimates give neither a free turn nor an endless debt.
-    @Test(arguments: [(Int.min, 256.0), (-1, 256), (0, 256), (257, 512), (65_536, 65_536), (Int.max, 65_536)])
+    @Test(
+        arguments: [(Int.min, 256.0), (-1, 256), (0, 256), (257, 512), (65_536, 65_536), (Int.max, 65_536)]
+            as [(Int, Double)])
     func costsAreBounded(_ tokens: Int, _ cost: Double) {
         #expect(FairQueue.cost(tokens: tokens) == cost)
     }
 
-    @Test(
-        arguments: [
-            (Sender(user: 1), 20), (Sender(user: 2), 1), (Sender(site: 2, user: 1), 1), (Sender(user: 2, lane: .row), 20),
-        ])
-    fileprivate func aNewUserWaitsForOneTurnOfEachOther(_ sender: Sender, _ ahead: Int) {
+    @Test func aNewUserWaitsForOneTurnOfEachOther() {
         var queue = FairQueue(batchShare: 0.125)
         for ticket in 0..<20 { queue.add(ticket, Sender(user: 1)) }
-        #expect(queue.countAhead(of: queue.request(of: sender)) == ahead)
+        let senders = [Sender(user: 1), Sender(user: 2), Sender(site: 2, user: 1), Sender(user: 2, lane: .row)]
+        #expect(senders.map { queue.countAhead(of: queue.request(of: $0)) } == [20, 1, 1, 20])
     }
 
     /// Compares with a plain list: each request is sent or withdrawn once, in its user's order, and no slot is lost.

@@ -4,8 +4,10 @@ import Testing
 @Suite struct IdlingTests {
     private static let firstSeeds: Range<UInt64> = 0..<40
     private static let seedsThatFailed: [UInt64] = [
-        700_048, 1_001_487, 1_003_206, 1_003_613, 1_005_034, 1_005_101, 1_008_086, 156_909_236, 156_909_245, 156_909_968, 993_486_858,
+        700_048, 1_001_487, 1_003_206, 1_003_613, 1_005_034, 1_005_101, 1_008_086, 156_909_236, 156_909_245, 156_909_968,
+        993_486_858,
     ]
+    private static let seedsThatStarved: [UInt64] = [2_000_138, 2_000_228, 2_000_288, 2_000_329, 2_001_312, 2_001_359]
 
     /// `IDLING_SEEDS=N` searches that many seeds from a random one on.
     private static let seeds: Range<UInt64> = {
@@ -16,7 +18,9 @@ import Testing
         return first..<first + count
     }()
 
-    private func play(seed: UInt64, users: RandomUsers = RandomUsers(), with oldRule: IdlingWorld.OldRule? = nil) -> IdlingWorld {
+    private func play(seed: UInt64, users: RandomUsers = RandomUsers(), with oldRule: IdlingWorld.OldRule? = nil)
+        -> IdlingWorld
+    {
         var world = IdlingWorld(seed: seed, users: users, with: oldRule)
         world.run()
         return world
@@ -32,13 +36,15 @@ import Testing
     }
 
     @Test func noRequestWaitsBesideRoomOrStarves() {
-        for seed in Self.seeds {
+        for seed in Self.seeds.map(\.self) + Self.seedsThatStarved {
             let users = RandomUsers(seed: seed)
-            #expect(play(seed: seed, users: users).waitBreaches.first == nil, "seed \(seed): \(users), \(RandomHistory(seed: seed))")
+            #expect(
+                play(seed: seed, users: users).waitBreaches.first == nil,
+                "seed \(seed): \(users), \(RandomHistory(seed: seed))")
         }
     }
 
-    @Test(arguments: [(.ignoresOutsideLoad, 9), (.slowStartBans, 149)] as [(IdlingWorld.OldRule, UInt64)])
+    @Test(arguments: [(.ignoresOutsideLoad, 29), (.slowStartBans, 293)] as [(IdlingWorld.OldRule, UInt64)])
     func theSearchFindsTheFaultsOfOldRules(_ oldRule: IdlingWorld.OldRule, _ seed: UInt64) {
         #expect(!play(seed: seed, with: oldRule).rule.breaches.isEmpty)
         #expect(play(seed: seed).rule.breaches.isEmpty)

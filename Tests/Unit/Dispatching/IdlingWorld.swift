@@ -60,6 +60,8 @@ struct IdlingWorld {
         var site = 0
         var atEntry: TrackedRequest?
         var ticket = -1
+        /// The tokens that its server had cached when it was sent there.
+        var cachedTokens = 0
         var atServer: TrackedRequest?
     }
 
@@ -115,7 +117,7 @@ struct IdlingWorld {
         if oldRule == .slowStartBans { settings.maxSlowStartSeconds = nil }
         choice = Choice(settings: settings)
         random = SplitMix64(seed: seed)
-        servers = zip(history.sites, history.slowness).map { 
+        servers = zip(history.sites, history.slowness).map {
             Server(site: $0, engine: Self.engine(slowness: $1), work: WorkTracker())
         }
         sites = (0..<history.siteCount).map { site in
@@ -165,7 +167,8 @@ struct IdlingWorld {
                 retryAfterCrash(request, at: servers[server].site)
             }
             servers[server] = Server(
-                site: servers[server].site, engine: Self.engine(slowness: history.slowness[server]), work: servers[server].work)
+                site: servers[server].site, engine: Self.engine(slowness: history.slowness[server]),
+                work: servers[server].work)
             servers[server].work.forget()
             servers[server].downUntil = seconds + duration
         }
@@ -344,7 +347,8 @@ struct IdlingWorld {
     private mutating func readMetrics(of index: Int) {
         let server = servers[index]
         var metrics = ServerMetrics(
-            running: server.engine.running.count, waiting: server.engine.waiting.count, memoryShare: server.engine.memoryShare)
+            running: server.engine.running.count, waiting: server.engine.waiting.count,
+            memoryShare: server.engine.memoryShare)
         metrics.memoryTokens = Double(server.engine.hardware.memoryTokens)
         metrics.tokenCount = server.writtenTokens
         server.work.observeMemory(usedShare: server.engine.memoryShare, tokens: metrics.memoryTokens)
@@ -388,6 +392,7 @@ struct IdlingWorld {
         requests[request].atServer = servers[server].work.begin(details.prompt, isStream: isStream(request), now: now)
         let tokens = Int(details.prompt.tokens)
         let cached = servers[server].cachePrompt(of: details.conversation, tokens: tokens)
+        requests[request].cachedTokens = cached
         servers[server].requests.insert(request)
         let sequence = SteppingServer.Sequence(
             request: request, promptTokens: tokens, cachedTokens: cached, answerTokens: details.answerTokens)
@@ -409,7 +414,8 @@ struct IdlingWorld {
         }
         if servers[server].stalledUntil <= seconds {
             // A server that reads a chunk writes nothing until its end.
-            let isWriting = servers[server].engine.readingSeconds(tokens: 0, now: seconds) < Self.writingStepSeconds
+            let isWriting =
+                servers[server].engine.readingSeconds(tokens: 0, now: seconds) < Self.writingStepSeconds
                 || servers[server].engine.dueAt ?? .infinity <= seconds
             if isWriting { servers[server].writtenTokens += 1 }
             for event in servers[server].engine.advance(to: seconds) { handle(event, at: server) }
@@ -444,7 +450,8 @@ struct IdlingWorld {
             let tokens = Int(requests[request].prompt.tokens)
             guard !wasSentBeforeOutsideLoadShowed(request, to: server) else { return }
             // A request cannot be recalled from a server that stalls, so its wait counts from the end of that.
-            let since = max(requests[request].sentAt, servers[server].stalledUntil)
+            let stallEnd = max(requests[request].sentAt, servers[server].stalledUntil)
+            let since = stallEnd + WaitRules.cacheWaitSeconds(tokens: requests[request].cachedTokens)
             let readingSeconds = servers.map { $0.engine.readingSeconds(tokens: Double(tokens), now: seconds) }
             rule.check(waitFrom: since, to: seconds, readingSeconds: readingSeconds)
         case .firstToken(let request): if isStream(request) { answerBegan(to: request) }
@@ -456,7 +463,9 @@ struct IdlingWorld {
             dispatch(at: servers[server].site)
             endAttempt(of: request, usage: usage)
             let lane = requests[request].lane
-            if lane != .row { heavyUsers.end(model: 0, user: users.user(of: requests[request].client), wasHeavy: lane == .heavy) }
+            if lane != .row {
+                heavyUsers.end(model: 0, user: users.user(of: requests[request].client), wasHeavy: lane == .heavy)
+            }
             sites[servers[server].site].candidate.load.succeeded(now: now)
             ask(client: requests[request].client)
         }

@@ -1,3 +1,4 @@
+import Gossip
 import Testing
 
 @testable import Dispatching
@@ -6,7 +7,9 @@ import Testing
 extension Rig {
     /// Runs a request to its end, and returns its server.
     @discardableResult
-    fileprivate mutating func serve(_ text: String, _ lane: Lane = .light, _ configure: (inout DispatchRequest) -> Void = { _ in })
+    fileprivate mutating func serve(
+        _ text: String, _ lane: Lane = .light, _ configure: (inout DispatchRequest) -> Void = { _ in }
+    )
         -> ServerID?
     {
         ask(text, lane, text: text, configure)
@@ -32,6 +35,7 @@ extension Rig {
     func aWaitForACacheEnds(givesUpIn: Double, waits: Double) {
         var rig = Rig(servers: 2, slotsEach: 1)
         rig.ask("first", text: "abcd")
+        rig.answer("first")
         rig.ask("next", text: "abcde") { $0.givesUpAt = $0.arrivedAt + givesUpIn }
         rig.wait(waits - 0.1)
         #expect(rig.sent == ["first"] && rig.cause == .cache)
@@ -42,6 +46,7 @@ extension Rig {
     @Test func aRequestThatWaitsForItsCacheHoldsUpNoOther() {
         var rig = Rig(servers: 2, slotsEach: 1)
         rig.ask("first", text: "abcd")
+        rig.answer("first")
         rig.ask("next", text: "abcde")
         rig.ask("other", text: "x")
         rig.end("first")
@@ -136,7 +141,9 @@ extension Rig {
         for (user, count) in others.enumerated() {
             for _ in 0..<count { _ = users.begin(model: 1, user: UInt64(user), name: "other") }
         }
-        for user in 0..<9 as Range<UInt64> { for _ in 0..<3 { _ = users.begin(model: 2, user: 90 + user, name: "elsewhere") } }
+        for user in 0..<9 as Range<UInt64> {
+            for _ in 0..<3 { _ = users.begin(model: 2, user: 90 + user, name: "elsewhere") }
+        }
         let areHeavy = (1...firstHeavy).map { _ in users.begin(model: 1, user: 90, name: "agents") }
         #expect(areHeavy.firstIndex(of: true) == firstHeavy - 1)
         #expect(users.all.contains { $0.name == "agents" && $0.requests == firstHeavy })

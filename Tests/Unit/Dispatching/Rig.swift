@@ -15,7 +15,10 @@ struct Rig {
     private(set) var sent: [String] = []
     private(set) var lost: [String] = []
 
-    init(servers: Int = 1, slots: Int = 10_000, slotsEach: Int = .max, _ configure: (inout Dispatcher.Settings) -> Void = { _ in }) {
+    init(
+        servers: Int = 1, slots: Int = 10_000, slotsEach: Int = .max,
+        _ configure: (inout Dispatcher.Settings) -> Void = { _ in }
+    ) {
         var settings = Dispatcher.Settings()
         settings.queueLimit = 100_000
         configure(&settings)
@@ -102,7 +105,8 @@ struct Rig {
         dispatch()
     }
 
-    mutating func poll(_ server: ServerID = 0, running: Int, waiting: Int = 0, memory: Double? = nil, written: Double? = nil) {
+    mutating func poll(_ server: ServerID = 0, running: Int, waiting: Int = 0, memory: Double? = nil, written: Double? = nil)
+    {
         var metrics = ServerMetrics(running: running, waiting: waiting, memoryShare: memory)
         metrics.memoryTokens = memory.map { _ in 100_000 }
         metrics.tokenCount = written

@@ -14,6 +14,9 @@ struct WaitRules {
         }
     }
 
+    /// How long a request may wait for a server that has so many of its tokens cached.
+    static func cacheWaitSeconds(tokens: Int) -> Double { Double(tokens) / 8000 * 8 }
+
     /// So many of a user's requests are tried at a time.
     private static let depth = 24
     /// Caches are looked at again after this time.
@@ -26,7 +29,9 @@ struct WaitRules {
 
     init(maxPassing: Int) { self.maxPassing = maxPassing }
 
-    mutating func didQueue(_ request: DispatchRequest, as ticket: Dispatcher.Ticket) { waiters[ticket] = Waiter(request: request) }
+    mutating func didQueue(_ request: DispatchRequest, as ticket: Dispatcher.Ticket) {
+        waiters[ticket] = Waiter(request: request)
+    }
 
     mutating func didLeave(_ ticket: Dispatcher.Ticket) { waiters[ticket] = nil }
 

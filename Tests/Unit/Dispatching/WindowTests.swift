@@ -1,3 +1,4 @@
+import Gossip
 import Testing
 
 @testable import Dispatching
@@ -101,7 +102,9 @@ private struct BusyServer {
         #expect(rig.sent == ["0", "1"])
     }
 
-    @Test(arguments: [200.0, 13_000], [Lane.heavy, .row]) func besideALightRequestBulkGetsHalfOfTheTime(speed: Double, lane: Lane) {
+    @Test(arguments: [200.0, 13_000], [Lane.heavy, .row]) func besideALightRequestBulkGetsHalfOfTheTime(
+        speed: Double, lane: Lane
+    ) {
         let share = BusyServer(tokensPerSecond: speed, lane: lane, hasLightRequest: true).run().busyShare
         #expect((0.3...0.6).contains(share))
     }
@@ -130,7 +133,7 @@ private struct BusyServer {
 
     @Test(arguments: [(0.85, 2), (0.95, 1), (1.0, 0)]) func aFullMemoryStopsBulkFirst(used: Double, sent: Int) {
         var rig = Rig()
-        rig.ask("running", user: 3)
+        rig.ask("running", .row, user: 3)
         rig.poll(running: 1, memory: used)
         rig.ask("light")
         rig.ask("heavy", .heavy, user: 2)

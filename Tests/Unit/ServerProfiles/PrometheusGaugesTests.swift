@@ -40,6 +40,14 @@ import Testing
         #expect(ServerLoad(Array(text.utf8), SGLang().gauges).running == 7)
     }
 
+    @Test(arguments: [("1000", 32_000), ("None", nil), ("1e99", nil)] as [(String, Double?)])
+    func vLLMTellsTheSizeOfEachEnginesMemory(blocks: String, tokens: Double?) {
+        let lines = (0..<2).map {
+            #"vllm:cache_config_info{_block_size="1",block_size="16",engine="\#($0)",num_gpu_blocks="\#(blocks)"} 1.0"#
+        }
+        #expect(ServerLoad(Array(lines.joined(separator: "\n").utf8), VLLM().gauges).memoryTokens == tokens)
+    }
+
     @Test(arguments: [(1, 0, false), (0, 1, true), (0, 0, true)])
     func vLLMIsAsleepUnlessAwake(awake: Int, offloaded: Int, isAsleep: Bool) {
         let text = """

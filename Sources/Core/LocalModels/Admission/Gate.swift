@@ -153,7 +153,8 @@ public final class Gate: Sendable {
     }
 
     private func start(_ request: AdmissionRequest, _ state: inout GateState, now: UInt64) -> Admission? {
-        guard !state.isClosed, let ticket = state.dispatcher.start(dispatchRequest(request, now: now), now: now.dispatchSeconds),
+        guard !state.isClosed,
+            let ticket = state.dispatcher.start(dispatchRequest(request, now: now), now: now.dispatchSeconds),
             let grant = state.dispatcher.grant(of: ticket)
         else { return nil }
         state.statistics.admittedImmediately += 1
@@ -281,7 +282,9 @@ public final class Gate: Sendable {
     func didGetAnswer(_ ticket: Dispatcher.Ticket) { update { $0.dispatcher.onAnswer(to: ticket, now: $1.dispatchSeconds) } }
 
     /// Records that a request runs at another server than it was granted.
-    package func leaveServer(_ admission: Admission) { update { state, _ in state.dispatcher.leaveServer(admission.ticket) } }
+    package func leaveServer(_ admission: Admission) {
+        update { state, _ in state.dispatcher.leaveServer(admission.ticket) }
+    }
 
     /// Releases a slot, or a place in the queue.
     func leave(_ ticket: Dispatcher.Ticket) {

@@ -163,7 +163,7 @@ public struct Choice: Sendable {
                     return nil
                 }
                 let isOnly = shortlist.count == 1 && tried == 0
-                guard var found = pick(from: &shortlist, candidates, needs, isFirstTry: tried == 0, random: &random) else {
+                guard var found = pick(from: &shortlist, candidates, needs, random: &random) else {
                     return nil
                 }
                 if found.hasRoom, tried == 0, needs.policy == .best || needs.policy == .latency,
@@ -196,7 +196,7 @@ public struct Choice: Sendable {
     }
 
     private func pick(
-        from shortlist: inout Shortlist, _ candidates: [Candidate], _ needs: RequestNeeds, isFirstTry: Bool,
+        from shortlist: inout Shortlist, _ candidates: [Candidate], _ needs: RequestNeeds,
         random: inout some RandomNumberGenerator
     ) -> Picked? {
         if needs.policy == .pinned { return pinned(&shortlist, candidates, needs) }
@@ -213,7 +213,7 @@ public struct Choice: Sendable {
             // With this policy, requests queue locally before they go elsewhere.
             if needs.policy == .home { return Picked(index: home, reason: .home, hasRoom: hasRoom) }
             if hasRoom {
-                if isFirstTry, let sooner = drawn(from: clearlySooner(than: home, &shortlist, needs)) { return sooner }
+                if let sooner = drawn(from: clearlySooner(than: home, &shortlist, needs)) { return sooner }
                 guard let affinityMatch, affinityMatch.isKnown, affinityMatch.index != home,
                     candidates[affinityMatch.index].isOwn,
                     cost(shortlist.estimate(affinityMatch.index), of: 1) < affinityMatch.savedSeconds

@@ -211,6 +211,7 @@ public final class WorkTracker: Sendable {
         var total = 0.0
         var serverCount = 0
         var reading = Mean()
+        var isAnyDoubted = false
         var writing = Mean()
         for server in servers {
             server.state.withLock { state in
@@ -218,15 +219,16 @@ public final class WorkTracker: Sendable {
                 least = min(least, state.waitingTokens)
                 total += state.waitingTokens
                 serverCount += state.serverCount
-                reading.add(state.isTrialDueForOthers(now: now) ? nil : state.speed.reading)
+                if state.speed.reading == nil || state.isTrialDueForOthers(now: now) { isAnyDoubted = true }
+                reading.add(state.speed.reading)
                 writing.add(state.speed.writing)
             }
         }
-        // A cluster's speed is that of all its servers together, so each of them counts with all its prompts.
+        // One slow server must not speak for another that was not tried. A cluster's speed is that of all its servers together, so each of them counts with all its prompts.
         let others = servers.count > 1 ? (total - least) / Double(servers.count - 1) : 0
         return WorkReport(
             servers: serverCount, leastTokens: least, otherTokens: serverCount > 1 ? max(others, least) : 0,
-            readingSpeed: reading.value, writingSpeed: writing.value)
+            readingSpeed: isAnyDoubted ? nil : reading.value, writingSpeed: writing.value)
     }
 
     /// The mean of the values that are known.

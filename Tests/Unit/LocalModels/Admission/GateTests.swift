@@ -1,4 +1,5 @@
 import CLinux
+import Dispatching
 import Selection
 import Synchronization
 import Testing
@@ -59,131 +60,131 @@ private final class Accepted {
     var alarm: Alarm?
 }
 
-private func makeGate(slots: Int, queueLimit: Int, rejectsLate: Bool = true) -> Gate {
+private func makeGate(slots: Int, queueLimit: Int, rejectsLate: Bool = true) -> TestGate {
     var settings = Gate.Settings()
     settings.queueLimit = queueLimit
     settings.queueNanoseconds = 600_000_000_000
     settings.rejectsLate = rejectsLate
-    return Gate(slots: slots, settings: settings)
+    return TestGate(slots: slots, settings: settings)
 }
 
 @Suite struct GateTests {
     @Test func slotsAreNeverExceeded() {
-        let gate = makeGate(slots: 2, queueLimit: 4)
-        #expect(gate.tryEnter())
-        #expect(gate.tryEnter())
-        #expect(!gate.tryEnter())
-        gate.leave()
-        #expect(gate.tryEnter())
-        #expect(gate.counts == (2, 2, 0))
+        let test = makeGate(slots: 2, queueLimit: 4)
+        #expect(test.tryEnter())
+        #expect(test.tryEnter())
+        #expect(!test.tryEnter())
+        test.leave()
+        #expect(test.tryEnter())
+        #expect(test.counts == (2, 2, 0))
     }
 
     /// Batches may use all slots until an interactive request arrives. Then some are reserved.
     @Test func batchesLeaveSlotsForInteractiveRequests() {
-        let gate = makeGate(slots: 16, queueLimit: 4)
-        for _ in 0..<16 { #expect(gate.tryEnter(.batch)) }
-        #expect(!gate.tryEnter(.batch) && !gate.tryEnter())
-        gate.leave()
-        gate.leave()
-        #expect(!gate.tryEnter(.batch) && gate.tryEnter() && gate.tryEnter())
-        for _ in 0..<3 { gate.leave() }
-        #expect(gate.tryEnter(.batch) && !gate.tryEnter(.batch))
+        let test = makeGate(slots: 16, queueLimit: 4)
+        for _ in 0..<16 { #expect(test.tryEnter(.row)) }
+        #expect(!test.tryEnter(.row) && !test.tryEnter())
+        test.leave()
+        test.leave()
+        #expect(!test.tryEnter(.row) && test.tryEnter() && test.tryEnter())
+        for _ in 0..<3 { test.leave() }
+        #expect(test.tryEnter(.row) && !test.tryEnter(.row))
         // A single slot is never reserved.
         let single = makeGate(slots: 1, queueLimit: 4)
         #expect(single.tryEnter())
         single.leave()
-        #expect(single.tryEnter(.batch))
+        #expect(single.tryEnter(.row))
     }
 
     /// One batch request is preempted per queued interactive request, after a delay.
     @Test func batchRequestsArePreemptedForInteractiveOnes() async throws {
-        let gate = makeGate(slots: 2, queueLimit: 4)
+        let test = makeGate(slots: 2, queueLimit: 4)
         for _ in 0..<2 {
-            #expect(gate.tryEnter(.batch))
-            gate.beginPreemptible()
+            #expect(test.tryEnter(.row))
+            test.gate.beginPreemptible()
         }
-        #expect(!gate.claimYield(now: .max), "nobody waits")
+        #expect(!test.gate.claimYield(now: .max), "nobody waits")
         async let hasEntered = withClient { client, _ in
-            (try? await gate.enter(AdmissionRequest(deadline: .max), for: client)) != nil
+            (try? await test.enter(AdmissionRequest(deadline: .max), for: client)) != nil
         }
-        while gate.counts.waiting == 0 { await Task.yield() }
+        while test.counts.waiting == 0 { await Task.yield() }
         let now = mesh_monotonic_ns()
-        #expect(!gate.claimYield(now: now - min(now, 60_000_000_000)))
-        #expect(gate.claimYield(now: now + 10 * Gate.preemptionDelayNanoseconds))
-        #expect(!gate.claimYield(now: now + 20 * Gate.preemptionDelayNanoseconds), "one is enough")
-        gate.leave()
-        gate.endPreemptible(hasYielded: true)
+        #expect(!test.gate.claimYield(now: now - min(now, 60_000_000_000)))
+        #expect(test.gate.claimYield(now: now + 10 * Gate.preemptionDelayNanoseconds))
+        #expect(!test.gate.claimYield(now: now + 20 * Gate.preemptionDelayNanoseconds), "one is enough")
+        test.leave()
+        test.gate.endPreemptible(hasYielded: true)
         #expect(try await hasEntered)
-        #expect(gate.counts == (2, 2, 0))
-        #expect(!gate.claimYield(now: .max), "nobody waits any more")
+        #expect(test.counts == (2, 2, 0))
+        #expect(!test.gate.claimYield(now: .max), "nobody waits any more")
     }
 
     @Test func closesOnlyWhenIdleAndThenRejects() async throws {
-        let gate = makeGate(slots: 2, queueLimit: 4)
-        #expect(gate.tryEnter())
-        #expect(!gate.closeIfIdle() && gate.tryEnter())
-        gate.leave()
-        gate.leave()
-        #expect(gate.closeIfIdle() && gate.isClosed && !gate.tryEnter())
+        let test = makeGate(slots: 2, queueLimit: 4)
+        #expect(test.tryEnter())
+        #expect(!test.gate.closeIfIdle() && test.tryEnter())
+        test.leave()
+        test.leave()
+        #expect(test.gate.closeIfIdle() && test.gate.isClosed && !test.tryEnter())
         let refusal = try await withClient { client, _ in
             do throws(Gate.Refusal) {
-                try await gate.enter(AdmissionRequest(deadline: .max), for: client)
+                try await test.enter(AdmissionRequest(deadline: .max), for: client)
                 return "entered"
             } catch { return "\(error)" }
         }
-        #expect(refusal == "closed" && gate.counts == (2, 0, 0))
-        gate.open()
-        #expect(gate.tryEnter())
+        #expect(refusal == "closed" && test.counts == (2, 0, 0))
+        test.gate.open()
+        #expect(test.tryEnter())
     }
 
     @Test func cancellationEndsTheWait() async throws {
-        let gate = makeGate(slots: 1, queueLimit: 1)
-        #expect(gate.tryEnter())
+        let test = makeGate(slots: 1, queueLimit: 1)
+        #expect(test.tryEnter())
         let (refusal, isStillConnected) = try await withClient { client, _ in
             let caller = Interrupter(client)
             client.loop.arm(caller, at: client.loop.now + 1_000_000)
             do throws(Gate.Refusal) {
-                try await gate.enter(AdmissionRequest(deadline: .max), for: client)
+                try await test.enter(AdmissionRequest(deadline: .max), for: client)
                 return ("entered", true)
             } catch { return ("\(error)", !client.receiverIsGone && client.interruption?.code == .revoked) }
         }
         #expect(refusal == "clientGone" && isStillConnected)
-        #expect(gate.counts == (1, 1, 0))
+        #expect(test.counts == (1, 1, 0))
     }
 
     @Test func theDeadlineEndsTheWait() async throws {
-        let gate = makeGate(slots: 1, queueLimit: 1)
-        #expect(gate.tryEnter())
+        let test = makeGate(slots: 1, queueLimit: 1)
+        #expect(test.tryEnter())
         let refusal = try await withClient { client, _ in
             do throws(Gate.Refusal) {
-                try await gate.enter(AdmissionRequest(deadline: client.loop.now + 30_000_000), for: client)
+                try await test.enter(AdmissionRequest(deadline: client.loop.now + 30_000_000), for: client)
                 return "entered"
             } catch { return "\(error)" }
         }
         #expect(refusal == "timedOut")
-        #expect(gate.counts == (1, 1, 0))
+        #expect(test.counts == (1, 1, 0))
     }
 
     @Test func aDisconnectedClientLeavesTheQueue() async throws {
-        let gate = makeGate(slots: 1, queueLimit: 1)
-        #expect(gate.tryEnter())
+        let test = makeGate(slots: 1, queueLimit: 1)
+        #expect(test.tryEnter())
         let refusal = try await withClient { client, peer in
             peer.close()
             do throws(Gate.Refusal) {
-                try await gate.enter(AdmissionRequest(deadline: client.loop.now + 60_000_000_000), for: client)
+                try await test.enter(AdmissionRequest(deadline: client.loop.now + 60_000_000_000), for: client)
                 return "entered"
             } catch { return "\(error)" }
         }
         #expect(refusal == "clientGone")
-        #expect(gate.counts == (1, 1, 0))
+        #expect(test.counts == (1, 1, 0))
     }
 
     @Test func theQueueIsBounded() async throws {
-        let gate = makeGate(slots: 1, queueLimit: 0)
-        #expect(gate.tryEnter())
+        let test = makeGate(slots: 1, queueLimit: 0)
+        #expect(test.tryEnter())
         let refusal = try await withClient { client, _ in
             do throws(Gate.Refusal) {
-                try await gate.enter(AdmissionRequest(deadline: .max), for: client)
+                try await test.enter(AdmissionRequest(deadline: .max), for: client)
                 return "entered"
             } catch { return "\(error)" }
         }
@@ -192,116 +193,117 @@ private func makeGate(slots: Int, queueLimit: Int, rejectsLate: Bool = true) -> 
 
     /// Slots are held for about half a second, so a request with a millisecond left is rejected.
     @Test func requestsThatWouldTimeOutAreRejectedAtOnce() async throws {
-        let gate = makeGate(slots: 1, queueLimit: 8)
-        #expect(gate.tryEnter())
+        let test = makeGate(slots: 1, queueLimit: 8)
+        #expect(test.tryEnter())
         let end = mesh_monotonic_ns() + 500_000_000
         while mesh_monotonic_ns() < end {}
-        gate.leave()
-        #expect(gate.tryEnter())
+        test.leave()
+        #expect(test.tryEnter())
         let refusals = try await withClient { client, _ in
             var refusals: [Gate.Refusal] = []
             for deadline in [client.loop.now + 1_000_000, client.loop.now, 0] {
                 do throws(Gate.Refusal) {
-                    try await gate.enter(AdmissionRequest(deadline: deadline), for: client)
+                    try await test.enter(AdmissionRequest(deadline: deadline), for: client)
                 } catch { refusals.append(error) }
             }
             return refusals
         }
         #expect(refusals == [.late, .late, .late])
-        #expect(gate.snapshot.statistics.refused == [.late: 3])
-        #expect(gate.retryAfterSeconds >= 1)
-        gate.leave()
+        #expect(test.gate.snapshot.statistics.refused == [.late: 3])
+        #expect(test.gate.retryAfterSeconds >= 1)
+        test.leave()
     }
 
     @Test func theQueueTimeoutEndsTheWait() async throws {
         var settings = Gate.Settings()
         settings.queueNanoseconds = 5_000_000
-        let gate = Gate(slots: 1, settings: settings)
-        #expect(gate.tryEnter())
+        let test = TestGate(slots: 1, settings: settings)
+        #expect(test.tryEnter())
         let refusal = try await withClient { client, _ in
             do throws(Gate.Refusal) {
-                try await gate.enter(AdmissionRequest(), for: client)
+                try await test.enter(AdmissionRequest(), for: client)
                 return nil as Gate.Refusal?
             } catch { return error }
         }
         #expect(refusal == .timedOut)
-        #expect(gate.snapshot.statistics.refused == [.timedOut: 1])
+        #expect(test.gate.snapshot.statistics.refused == [.timedOut: 1])
     }
 
     @Test func theLimitAdaptsUntilTheServerReportsOne() {
         var settings = Gate.Settings()
         settings.feedback = .whereUnknown
-        let gate = Gate(slots: nil, settings: settings)
-        #expect(gate.counts.slots == 256 && gate.load.sample().slots == 256)
+        let test = TestGate(slots: nil, settings: settings)
+        #expect(test.counts.slots == 256 && test.gate.load.sample().slots == 256)
         let limit = ServerLimit()
         func poll(running: Int, waiting: Int) {
-            gate.setMeasuredLimit(limit.observe((running, waiting), demands: [gate.takeDemand()], interval: 1, now: 1))
+            test.gate.setMeasuredLimit(
+                limit.observe((running, waiting), demands: [test.gate.takeDemand()], interval: 1, now: 1))
         }
         for _ in 0..<2 { poll(running: 2, waiting: 9) }
-        #expect(gate.counts.slots == 4 && gate.load.sample().slots == 4)
-        while gate.tryEnter() {}
+        #expect(test.counts.slots == 4 && test.gate.load.sample().slots == 4)
+        while test.tryEnter() {}
         poll(running: 4, waiting: 0)
-        #expect(gate.counts.slots == 6)
-        gate.resize(slots: 9)
+        #expect(test.counts.slots == 6)
+        test.gate.resize(slots: 9)
         for _ in 0..<2 { poll(running: 2, waiting: 9) }
-        #expect(gate.counts.slots == 9 && gate.load.sample().slots == 9)
+        #expect(test.counts.slots == 9 && test.gate.load.sample().slots == 9)
     }
 
     @Test func admissionsAndRejectionsAreCounted() {
-        let gate = makeGate(slots: 1, queueLimit: 1)
-        #expect(gate.tryEnter())
-        #expect(!gate.tryEnter() && !gate.tryEnter(rejectWhenFull: false))
-        let snapshot = gate.snapshot
+        let test = makeGate(slots: 1, queueLimit: 1)
+        #expect(test.tryEnter())
+        #expect(!test.tryEnter() && !test.tryEnter(waitsForSlot: true))
+        let snapshot = test.gate.snapshot
         #expect(snapshot.statistics.admittedImmediately == 1 && snapshot.statistics.refused == [.full: 1])
         #expect(snapshot.slots == 1 && snapshot.running == 1 && snapshot.expectedSeconds == nil)
     }
 
     @Test(arguments: [false, true]) func aFreedOrNewSlotGoesToTheWaiter(byResize: Bool) async throws {
-        let gate = makeGate(slots: 1, queueLimit: 1)
-        #expect(gate.tryEnter())
+        let test = makeGate(slots: 1, queueLimit: 1)
+        #expect(test.tryEnter())
         let outcome = try await withClient { client, _ in
             // From another thread, once somebody waits.
             startThread(name: "leaver") {
-                while gate.counts.waiting == 0 {}
-                if byResize { gate.resize(slots: 2) } else { gate.leave() }
+                while test.counts.waiting == 0 {}
+                if byResize { test.gate.resize(slots: 2) } else { test.leave() }
             }
             do throws(Gate.Refusal) {
-                try await gate.enter(AdmissionRequest(deadline: client.loop.now + 60_000_000_000), for: client)
+                try await test.enter(AdmissionRequest(deadline: client.loop.now + 60_000_000_000), for: client)
                 return "entered"
             } catch { return "\(error)" }
         }
         #expect(outcome == "entered")
-        #expect(gate.counts == (byResize ? (2, 2, 0) : (1, 1, 0)))
+        #expect(test.counts == (byResize ? (2, 2, 0) : (1, 1, 0)))
     }
 
     /// The slot is granted just as the wait times out. It must be used or returned.
     @Test func noSlotIsLostWhenAWaiterTimesOut() async throws {
-        let gate = makeGate(slots: 1, queueLimit: 8, rejectsLate: false)
+        let test = makeGate(slots: 1, queueLimit: 8, rejectsLate: false)
         try await withClient { client, _ in
             for _ in 0..<60 {
-                guard gate.tryEnter() else {
+                guard test.tryEnter() else {
                     Issue.record("a slot is lost")
                     return
                 }
                 let gaveUp = GivenUp()
                 startThread(name: "leaver") {
                     // A thread that starts late finds nobody who waits any more.
-                    while gate.counts.waiting == 0, !gaveUp.flag.load(ordering: .acquiring) {}
+                    while test.counts.waiting == 0, !gaveUp.flag.load(ordering: .acquiring) {}
                     // Spins until about the deadline below.
                     let until = mesh_monotonic_ns() + 15_000_000
                     while mesh_monotonic_ns() < until {}
-                    gate.leave()
+                    test.leave()
                 }
                 do throws(Gate.Refusal) {
-                    try await gate.enter(AdmissionRequest(deadline: client.loop.now + 1_000_000), for: client)
-                    gate.leave()
+                    try await test.enter(AdmissionRequest(deadline: client.loop.now + 1_000_000), for: client)
+                    test.leave()
                 } catch {
                     gaveUp.flag.store(true, ordering: .releasing)
                     let alarm = Alarm(loop: client.loop)
-                    while gate.counts.running != 0 { await alarm.sleep(nanoseconds: 1_000_000) }
+                    while test.counts.running != 0 { await alarm.sleep(nanoseconds: 1_000_000) }
                 }
             }
         }
-        #expect(gate.counts == (1, 0, 0))
+        #expect(test.counts == (1, 0, 0))
     }
 }

@@ -1,4 +1,5 @@
 import Base
+import Dispatching
 import Gossip
 import Scaling
 import Selection
@@ -21,8 +22,10 @@ private func simulate(slots: Int, ownLoad: Double, burst: Int, hasGuests: Bool, 
     var (own, guest) = (SeededGenerator(seed: seed), SeededGenerator(seed: ~seed))
     func exponential(_ random: inout SeededGenerator) -> Double { -binaryLogarithm(1 - random.unit()) * 0.693 }
     let meanSeconds = 8.0
-    let (owner, visitor) = (QueuedRequest(Entrant()), QueuedRequest(Entrant(isGuest: true)))
-    var ends: [(at: Double, isGuest: Bool)] = []
+    var visitor = DispatchRequest()
+    visitor.isGuest = true
+    var guestTickets: Set<Dispatcher.Ticket> = []
+    var ends: [(at: Double, ticket: Dispatcher.Ticket)] = []
     var queued: [(at: Double, seconds: Double)] = []
     var (waits, guests, arrivesAt) = ([Double](), 0, 1.0)
     while waits.count < 6000 {
@@ -30,20 +33,22 @@ private func simulate(slots: Int, ownLoad: Double, burst: Int, hasGuests: Bool, 
         let now = first.map { ends[$0].at } ?? arrivesAt
         let clock = UInt64(now * 1e9)
         if let first {
-            state.running -= 1
-            if ends.remove(at: first).isGuest { state.runningGuests -= 1 }
+            state.dispatcher.onEnd(of: ends.remove(at: first).ticket)
         } else {
             for _ in 0..<burst {
-                state.noteOwner(isBlocked: state.running + state.queue.count >= slots, now: clock)
-                _ = state.queue.add(owner, AdmissionRequest())
+                state.noteOwner(isBlocked: state.running + state.dispatcher.queue.count >= slots, now: clock)
+                _ = state.dispatcher.enqueue(DispatchRequest())
                 queued.append((now, meanSeconds * exponential(&own)))
             }
             arrivesAt += exponential(&own) * meanSeconds * Double(burst) / (ownLoad * Double(slots))
         }
-        while hasGuests, state.guestQueue.count < slots { _ = state.guestQueue.add(visitor, AdmissionRequest()) }
-        for isGuest in state.admitQueued(now: clock).map(\.entrant.isGuest) {
+        while hasGuests, state.dispatcher.guestQueue.count < slots, let ticket = state.dispatcher.enqueue(visitor)?.ticket {
+            guestTickets.insert(ticket)
+        }
+        for ticket in state.dispatcher.dispatch(now: now) {
+            let isGuest = guestTickets.remove(ticket) != nil
             let request = isGuest ? (at: now, seconds: meanSeconds * exponential(&guest)) : queued.removeFirst()
-            ends.append((now + request.seconds, isGuest))
+            ends.append((now + request.seconds, ticket))
             if isGuest { guests += 1 } else { waits.append(now - request.at) }
         }
     }
@@ -65,23 +70,22 @@ private func simulate(slots: Int, ownLoad: Double, burst: Int, hasGuests: Bool, 
     @Test func guestsGetEverySlotOutsideTheReserveWhileNoOwnerIsAbout() {
         var settings = Gate.Settings()
         settings.reserve = 0.25
-        let gate = Gate(slots: 8, settings: settings)
-        #expect((0..<8).count { _ in gate.tryEnter(as: Entrant(isGuest: true)) } == 6)
-        #expect((0..<8).count { _ in gate.tryEnter() } == 2)
+        let test = TestGate(slots: 8, settings: settings)
+        #expect((0..<8).count { _ in test.tryEnter(isGuest: true) } == 6)
+        #expect((0..<8).count { _ in test.tryEnter() } == 2)
     }
 
     @Test func aQueuedGuestClaimsOnlyASlotThatGuestsMayHave() {
         var settings = Gate.Settings()
         settings.reserve = 0.5
-        let gate = Gate(slots: 8, settings: settings)
-        #expect((0..<8).count { _ in gate.tryEnter(as: Entrant(isGuest: true)) } == 4)
-        #expect(gate.tryEnter())
-        gate.state.withLock { state in
-            state.interactiveQueued = 1
-            state.interactiveGuestsQueued = 1
-        }
-        #expect(!gate.claimYield(isGuest: false, now: Gate.preemptionDelayNanoseconds))
-        #expect(gate.claimYield(isGuest: true, now: Gate.preemptionDelayNanoseconds))
+        let test = TestGate(slots: 8, settings: settings)
+        #expect((0..<8).count { _ in test.tryEnter(isGuest: true) } == 4)
+        #expect(test.tryEnter())
+        var guest = DispatchRequest()
+        guest.isGuest = true
+        test.gate.state.withLock { [guest] in _ = $0.dispatcher.enqueue(guest) }
+        #expect(!test.gate.claimYield(isGuest: false, now: Gate.preemptionDelayNanoseconds))
+        #expect(test.gate.claimYield(isGuest: true, now: Gate.preemptionDelayNanoseconds))
     }
 
     @Test func theSlotsKeptAfterABurstAreLentAgainWhenTheOwnersPause() {
@@ -98,26 +102,5 @@ private func simulate(slots: Int, ownLoad: Double, burst: Int, hasGuests: Bool, 
 
     @Test func withoutLendingOrAReserveNobodyComesFirst() {
         #expect(!Gate(slots: 8).putsOwnersFirst)
-    }
-
-    @Test(arguments: seeds) func tokensFollowTheWeightsEvenIfTheLightestFloodsTheQueue(seed: UInt64) {
-        var (weights, random) = (QueueWeights(), SeededGenerator(seed: seed))
-        (weights.sites, weights.projects) = (["a": 3, "b": 0.5], ["climate": 2])
-        let senders: [(site: String, project: String?, share: Double)] = [
-            ("b", nil, 0.5 / 4.5), ("a", "climate", 2 / 4.5), ("a", "other", 1 / 4.5), ("c", nil, 1 / 4.5),
-        ]
-        var queue = FairQueue<(sender: Int, tokens: Int)>(settings: .init(capacity: 64))
-        var served = senders.map { _ in 0.0 }
-        for _ in 0..<4000 {
-            for (index, sender) in senders.enumerated() {
-                var request = AdmissionRequest(
-                    entry: AdmissionRequest.key(sender.site), tokens: .random(in: 300...4000, using: &random))
-                request.weigh(site: sender.site, project: sender.project, by: weights)
-                for _ in 0..<(index == 0 ? 3 : 1) { _ = queue.addDisplacing((index, request.tokens), request) }
-            }
-            if let next = queue.next() { served[next.sender] += Double(next.tokens) }
-        }
-        for (tokens, sender) in zip(served, senders) { #expect(abs(tokens / served.reduce(0, +) / sender.share - 1) < 0.05) }
-        #expect(queue.count <= 64)
     }
 }
