@@ -5,7 +5,7 @@ import Selection
 extension Dispatcher {
     /// Why the next interactive request waits, or else the rows. Nil if the queue is empty.
     package func waitCause(now: Double) -> WaitCause? {
-        guard queued > 0 else { return nil }
+        guard queued > 0 else { return requeued > 0 ? .slots : nil }
         let isGuest = queue.interactiveCount == 0
         let first = (isGuest ? guestQueue : queue).first(isRow: false) { $0.request }
         return first.map { waitCause(of: $0.result, now: now) } ?? .batch
@@ -42,7 +42,9 @@ extension Dispatcher {
     package func countSuitable(for needs: ServerNeeds, now: Double) -> Int { places.countSuitable(for: needs, now: now) }
 
     /// Whether any server is to be polled every `Rules.Window.pollSeconds`, or may be soon.
-    package var mayNeedPolls: Bool { settings.countsPrompts && places.all.contains { $0.needsPolls(isAwaited: isAwaited) } }
+    package var mayNeedPolls: Bool {
+        settings.countsPrompts && places.all.indices.contains { places.all[$0].needsPolls(isAwaited: isAwaited) }
+    }
 
     package func needsPoll(of server: ServerID, now: Double) -> Bool {
         guard let index = places.index(of: server), places.all[index].needsPolls(isAwaited: isAwaited) else { return false }
@@ -60,7 +62,7 @@ extension Dispatcher {
         guard let prompt = request.prompt, let index = places.cheapest(for: request, now: now) else { return nil }
         var outlook = places.all[index].work.outlook(for: prompt, now: clock)
         guard places.hasBulk else { return outlook }
-        let servers = Double(places.all.reduce(0) { $1.offer.isOpen ? $0 + $1.size : $0 })
+        let servers = Double(places.all.indices.reduce(0) { places.all[$1].offer.isOpen ? $0 + places.all[$1].size : $0 })
         if request.lane == .heavy {
             outlook.addQueued(requests: Double(queue.count) / servers)
         } else if request.lane == .light, settings.countsPrompts {

@@ -75,6 +75,8 @@ package struct Dispatcher: Sendable {
 
     /// The requests that have no slot yet.
     package var queued: Int { queue.count + guestQueue.count }
+    /// Those that have one, and wait for a server again. They count in `running` too.
+    package var requeued: Int { returning.count }
     package var isAwaited: Bool { queued + returning.count > 0 }
 
     package func hasSlot(isGuest: Bool, now: Double) -> Bool {
@@ -224,7 +226,7 @@ package struct Dispatcher: Sendable {
     }
 
     private mutating func confirmOverduePrompts(now: Double) {
-        for index in places.all.indices where places.all[index].report == nil {
+        for index in places.all.indices where places.all[index].open > 0 && places.all[index].report == nil {
             places.all[index].window.confirmOverdue(now: now)
         }
     }
@@ -283,7 +285,7 @@ package struct Dispatcher: Sendable {
         entry.grant = Grant()
         if case .server(let index, let cachedTokens, let hasOther) = placement {
             entry.grant = Grant(server: places.all[index].id, hasOther: hasOther)
-            entry.isLight = entry.lane == .light && heavyCounts[entry.turn.user] == nil
+            entry.isLight = entry.lane == .light && (heavyCounts.isEmpty || heavyCounts[entry.turn.user] == nil)
             places.all[index].open += 1
             if entry.isLight { places.all[index].light += 1 }
             countPrompt(of: ticket, request, at: index, cachedTokens: cachedTokens, now: now)

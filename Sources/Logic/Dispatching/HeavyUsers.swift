@@ -19,7 +19,7 @@ package struct HeavyUsers: Sendable {
     ///
     /// - Returns: whether it is heavy.
     package mutating func begin(model: UInt64, user: UInt64, name: String) -> Bool {
-        guard let index = entries.firstIndex(where: { $0.user == user && $0.model == model }) else {
+        guard let index = index(model: model, user: user) else {
             entries.append(Entry(model: model, user: user, name: name, open: 1))
             return false
         }
@@ -27,6 +27,10 @@ package struct HeavyUsers: Sendable {
         entries[index].open += 1
         if isHeavy { entries[index].heavy += 1 }
         return isHeavy
+    }
+
+    private func index(model: UInt64, user: UInt64) -> Int? {
+        entries.indices.first { entries[$0].user == user && entries[$0].model == model }
     }
 
     private func hasMany(at index: Int) -> Bool {
@@ -41,7 +45,7 @@ package struct HeavyUsers: Sendable {
     }
 
     package mutating func end(model: UInt64, user: UInt64, wasHeavy: Bool) {
-        guard let index = entries.firstIndex(where: { $0.user == user && $0.model == model }) else { return }
+        guard let index = index(model: model, user: user) else { return }
         entries[index].open -= 1
         if wasHeavy { entries[index].heavy -= 1 }
         guard entries[index].open == 0 else { return }

@@ -24,14 +24,14 @@ struct Places: Sendable {
         var admitsAvoided = true
     }
 
-    /// In the pool's order.
+    /// In the pool's order. Loops go by index, since a copy of a place costs more than most of them do.
     var all: [Place] = []
     /// If false, a server has room while it has a free slot.
     let countsPrompts: Bool
     /// Whether any bulk request runs or waits.
     var hasBulk = false
 
-    func index(of id: ServerID) -> Int? { all.firstIndex { $0.id == id } }
+    func index(of id: ServerID) -> Int? { all.indices.first { all[$0].id == id } }
 
     func obstacle(at index: Int, for lane: Lane, now: Double) -> WaitCause? {
         if countsPrompts { return all[index].obstacle(for: lane, now: now) }
@@ -41,7 +41,7 @@ struct Places: Sendable {
     /// False only if every request of the lane would have to wait.
     func mayHaveRoom(for lane: Lane, now: Double) -> Bool {
         let hasRoom = all.indices.contains { all[$0].offer.isOpen && obstacle(at: $0, for: lane, now: now) == nil }
-        return hasRoom || !all.contains { $0.offer.isOpen }
+        return hasRoom || !all.indices.contains { all[$0].offer.isOpen }
     }
 
     // MARK: Which servers may run a request
@@ -58,8 +58,8 @@ struct Places: Sendable {
     private func admits(_ index: Int, _ needs: borrowing ServerNeeds, _ filter: Filter, now: Double) -> Bool {
         guard filter.admitsEjected || !all[index].offer.isEjected else { return false }
         guard filter.admitsAvoided || now >= all[index].offer.avoidedUntil else { return false }
+        guard needs.excluded.isEmpty || !needs.excluded.contains(all[index].id) else { return false }
         return all[index].offer.supports(needs) && all[index].offer.outlasts(needs, now: now)
-            && !needs.excluded.contains(all[index].id)
     }
 
     /// The servers that could run a request, now or after another has failed it.
@@ -72,13 +72,16 @@ struct Places: Sendable {
 
     /// The cheapest server with room, unless it pays to wait for a cheaper one.
     func place(_ request: borrowing DispatchRequest, now: Double) -> Placement {
-        let needs = request.needs
-        let filter = filter(for: needs, now: now)
+        // An idle server that is the only one leaves nothing to compare.
+        if all.count == 1, all[0].open == 0, admits(0, request.needs, Filter(), now: now) {
+            return .server(index: 0, cachedTokens: cachedTokens(of: request, at: 0), hasOther: false)
+        }
+        let filter = filter(for: request.needs, now: now)
         let leastSent = leastSentTokens
         var best = Option()
         var ready = Option()
         var cause = WaitCause.slots
-        for index in all.indices where admits(index, needs, filter, now: now) {
+        for index in all.indices where admits(index, request.needs, filter, now: now) {
             let option = option(index, for: request, leastSent: leastSent)
             let obstacle = obstacle(at: index, for: request.lane, now: now) ?? memoryObstacle(option, request, now: now)
             if option.cost < best.cost {
@@ -92,24 +95,25 @@ struct Places: Sendable {
         if ready.index != best.index, now < request.endOfWait(seconds: patience(for: best, over: ready, request.lane)) {
             return .wait(best.cachedTokens > ready.cachedTokens ? .cache : cause)
         }
-        let hasOther = all.count > 1 && countSuitable(for: needs, now: now) > 1
+        let hasOther = countSuitable(for: request.needs, now: now) > 1
         return .server(index: ready.index, cachedTokens: ready.cachedTokens, hasOther: hasOther)
     }
 
     /// The server that a request would get if all had room.
     func cheapest(for request: borrowing DispatchRequest, now: Double) -> Int? {
-        let needs = request.needs
-        let filter = filter(for: needs, now: now)
+        let filter = filter(for: request.needs, now: now)
         let leastSent = leastSentTokens
         var best = Option()
-        for index in all.indices where admits(index, needs, filter, now: now) {
+        for index in all.indices where admits(index, request.needs, filter, now: now) {
             let option = option(index, for: request, leastSent: leastSent)
             if option.cost < best.cost { best = option }
         }
         return best.index >= 0 ? best.index : nil
     }
 
-    var leastSentTokens: Double { all.reduce(.infinity) { $1.offer.isOpen ? min($0, $1.sentTokens) : $0 } }
+    var leastSentTokens: Double {
+        all.indices.reduce(.infinity) { all[$1].offer.isOpen ? min($0, all[$1].sentTokens) : $0 }
+    }
 
     private func cachedTokens(of request: borrowing DispatchRequest, at index: Int) -> Double {
         guard let prompt = request.prompt else { return 0 }

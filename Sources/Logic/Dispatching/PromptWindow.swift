@@ -95,9 +95,11 @@ struct PromptWindow: Sendable {
             let prompt = unread[index]
             let isRead = prompt.polls >= Rules.Window.pollsToConfirm
             let isOverdue = now - prompt.sentAt >= Rules.Window.overdueSeconds
+            let isLost = now - prompt.sentAt >= Rules.Window.frozenSeconds
+            let hasBegun = isOverdue && (isRead || isRunning)
             if isRead, !prompt.isStream {
                 confirm(at: index, isTimed: true, now: now)
-            } else if isOverdue, isRead || isRunning {
+            } else if hasBegun || isLost {
                 confirm(at: index, isTimed: false, now: now)
             }
         }

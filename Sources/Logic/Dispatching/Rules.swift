@@ -20,6 +20,8 @@ package enum Rules {
         static let overdueSeconds = 1.0
         /// A server without metrics has no other evidence. After this long without an answer, its prompts count as read.
         static let silentSeconds = 2.0
+        /// The same if its metrics neither change nor show the prompt. They stand still during a step, which takes seconds on a CPU.
+        static let frozenSeconds = 10.0
         /// The delays and speeds of this many prompts are remembered.
         static let samples = 32
         /// A poll is too coarse to time a shorter prompt.

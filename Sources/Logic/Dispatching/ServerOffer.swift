@@ -38,7 +38,8 @@ package struct ServerOffer: Sendable, Equatable {
     /// Whether it can run such a request at all.
     package func supports(_ needs: borrowing ServerNeeds) -> Bool {
         guard isOpen, withdrawn.isDisjoint(with: needs.capabilities) else { return false }
-        return needs.adapter.map(adapters.contains) ?? true
+        guard let adapter = needs.adapter else { return true }
+        return adapters.contains(adapter)
     }
 
     /// A request that no job of this length could finish is still taken by a young one.

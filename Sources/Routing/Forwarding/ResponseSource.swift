@@ -118,7 +118,7 @@ struct TimedResponse<Source: ResponseSource>: ResponseSource {
     func didReceiveText() {
         prompt?.wasRead()
         clock?.firstToken(now: loop.now)
-        inFlight.didGetAnswer()
+        inFlight.didGetFirstToken()
         inFlight.work?.answerBegan(now: loop.now)
     }
 
@@ -128,8 +128,7 @@ struct TimedResponse<Source: ResponseSource>: ResponseSource {
             work.answerBegan(now: loop.now)
             inFlight.endWork()
         }
-        if status < 300 { inFlight.didGetAnswer() }
-        inFlight.releaseSlot()
+        inFlight.releaseSlot(isAnswered: status < 300)
     }
 
     func ended(tokens: Int) { clock?.ended(tokens: tokens, now: loop.now) }

@@ -12,14 +12,23 @@ extension LocalRunner {
     /// Admits a request if it need not wait.
     @inline(never)
     func enterNow(_ model: LocalModel, _ request: InferenceRequest, queues: Bool) -> Bool {
-        let site = request.inFlight.peer?.siteName
-        let otherSite = site == state.me.siteName ? nil : site
-        model.pool?.noteArrival(of: request.inFlight.user?.identity, from: otherSite, request.priority)
-        request.isGuest = otherSite != nil && model.gate.putsOwnersFirst
+        if let pool = model.pool {
+            pool.noteArrival(of: request.inFlight.user?.identity, from: otherSite(of: request), request.priority)
+        }
+        request.isGuest = isGuest(request, at: model)
         request.admission = nil
         guard request.needsSlot else { return true }
         request.admission = model.gate.tryEnter(admissionRequest(of: request, at: model, queues: queues))
         return request.admission != nil
+    }
+
+    /// The entry site, unless it is this one.
+    private func otherSite(of request: InferenceRequest) -> String? {
+        request.inFlight.peer.flatMap { $0.siteName == state.me.siteName ? nil : $0.siteName }
+    }
+
+    func isGuest(_ request: InferenceRequest, at model: LocalModel) -> Bool {
+        model.gate.putsOwnersFirst && otherSite(of: request) != nil
     }
 
     /// Queues after `enterNow` has failed, or rejects the request. Returns nil if it got a slot.
@@ -113,16 +122,16 @@ extension InferenceRequest {
     fileprivate func note(_ wait: Gate.Wait?) {
         guard let wait, wait.seconds >= Self.minReportedWait else { return }
         attempt.wait = wait
-        guard sink.isHeadCommitted, let text = waitText else { return }
-        attempt.originComment = (attempt.originComment ?? "") + EventComment.of(["X-Mesh-Wait: \(text)"])
+        guard sink.isHeadCommitted else { return }
+        attempt.originComment = (attempt.originComment ?? "") + EventComment.of(["X-Mesh-Wait: \(text(of: wait))"])
     }
 
     /// Tells the user how long the request has waited at this node, and why.
-    @inline(never)
-    func reportWait(to sink: any ResponseSink) { if let text = waitText { sink.field("X-Mesh-Wait", text) } }
+    @inline(__always)
+    func reportWait(to sink: any ResponseSink) { if let wait = attempt.wait { sink.field("X-Mesh-Wait", text(of: wait)) } }
 
-    private var waitText: String? {
-        guard let wait = attempt.wait else { return nil }
+    @inline(never)
+    private func text(of wait: Gate.Wait) -> String {
         let tenths = Int(wait.seconds * 10)
         return "seconds=\(tenths / 10).\(tenths % 10); cause=\(wait.cause.rawValue); lane=\(lane.rawValue)"
     }

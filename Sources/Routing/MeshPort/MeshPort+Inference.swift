@@ -118,8 +118,7 @@ extension MeshPort {
     private func readsFirst(_ request: InferenceRequest, _ model: LocalModel, queues: Bool, _ exchange: HTTPExchange) -> Bool
     {
         if queues { return !exchange.request.head.expectsContinue }
-        let isGuest = model.gate.putsOwnersFirst && request.inFlight.peer?.siteName != state.me.siteName
-        return model.gate.hasSlot(for: request.priority, isGuest: isGuest, now: request.loop.now)
+        return model.gate.hasSlot(for: request.priority, isGuest: local.isGuest(request, at: model), now: request.loop.now)
     }
 
     /// Reads the body, takes a slot and runs the request. Returns whether it counts against quotas.

@@ -144,8 +144,7 @@ public final class InFlightRequest {
 
     var holdsSlot: Bool { slot != nil }
 
-    /// Records that the request's server has read its prompt.
-    func didGetAnswer() { slot?.didGetAnswer() }
+    func didGetFirstToken() { slot?.didGetFirstToken() }
 
     func awaitAnswerAgain() { slot?.awaitAnswerAgain() }
 
@@ -162,7 +161,8 @@ public final class InFlightRequest {
     }
 
     /// Releases the slot once the server has finished, so that the next request need not wait for this client to read the response.
-    func releaseSlot() {
+    func releaseSlot(isAnswered: Bool = false) {
+        slot?.isAnswered = isAnswered
         leaveServer()
         slot = nil
     }

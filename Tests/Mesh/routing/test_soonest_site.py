@@ -133,7 +133,8 @@ def test_a_request_waits_for_the_full_server_that_has_its_prompt(tmp_path):
         sites.home.ask(document).raise_for_status()
         with sites.busy("a", prompts=[document]):
             answer = threads.submit(sites.home.ask, document + "Why?")
-            wait_for("it waits", lambda: running(sites.home) == [0, 2], SECONDS)
+            wait_for("it waits", lambda: "1 for their cache" in sites.home.command("status").stdout, SECONDS)
+            assert running(sites.home) == [0, 1]
         assert answer.result().json()["usage"]["prompt_tokens_details"]["cached_tokens"] > 19_000
         assert running(sites.home) == [0, 0]
 

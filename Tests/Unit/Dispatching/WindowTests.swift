@@ -102,6 +102,15 @@ private struct BusyServer {
         #expect(rig.sent == ["0", "1"])
     }
 
+    @Test func aServerWhoseMetricsAreFrozenIsNotHeldUpForGood() {
+        var rig = Rig()
+        rig.poll(running: 0, written: 7)
+        for name in ["hangs", "next"] { rig.ask(name, tokens: 5000) }
+        rig.wait(10)
+        rig.poll(running: 0, written: 7)
+        #expect(rig.sent == ["hangs", "next"])
+    }
+
     @Test(arguments: [200.0, 13_000], [Lane.heavy, .row]) func besideALightRequestBulkGetsHalfOfTheTime(
         speed: Double, lane: Lane
     ) {

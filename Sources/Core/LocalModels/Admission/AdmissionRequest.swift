@@ -41,22 +41,24 @@ extension Gate {
 package struct Slot: ~Copyable, Sendable {
     /// Nil if the request needs no slot.
     private let held: (gate: Gate, ticket: Dispatcher.Ticket)?
-    private var hasAnswer = false
+    private var hasFirstToken = false
+    /// Whether the server's whole answer has arrived.
+    package var isAnswered = false
 
     /// - Parameter admission: what the caller has got at the gate; nil if it needs no slot.
     package init(of gate: Gate, _ admission: Gate.Admission?) { held = admission.map { (gate, $0.ticket) } }
 
-    /// Records the first token of a stream, or a whole answer. Further calls do nothing.
-    package mutating func didGetAnswer() {
-        guard !hasAnswer, let held else { return }
-        hasAnswer = true
-        held.gate.didGetAnswer(held.ticket)
+    /// Further calls do nothing.
+    package mutating func didGetFirstToken() {
+        guard !hasFirstToken, let held else { return }
+        hasFirstToken = true
+        held.gate.didGetFirstToken(held.ticket)
     }
 
     /// Records that the request goes to another server.
-    package mutating func awaitAnswerAgain() { hasAnswer = false }
+    package mutating func awaitAnswerAgain() { hasFirstToken = false }
 
-    deinit { if let held { held.gate.leave(held.ticket) } }
+    deinit { if let held { held.gate.leave(held.ticket, isAnswered: isAnswered) } }
 }
 
 extension UInt64 {

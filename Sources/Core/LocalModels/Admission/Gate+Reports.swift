@@ -19,8 +19,9 @@ extension Gate {
             let isFree = state.hasRoom && state.dispatcher.queue.count == 0
             let position = state.dispatcher.queue.countAhead(of: DispatchRequest()) + 1
             return AdmissionState(
-                configuredSlots: state.cap, slots: state.slots, running: state.running,
-                interactive: state.interactiveQueued, batch: state.waiting - state.interactiveQueued,
+                configuredSlots: state.cap, slots: state.slots, running: state.running - state.dispatcher.requeued,
+                interactive: state.interactiveQueued + state.dispatcher.requeued,
+                batch: state.waiting - state.interactiveQueued,
                 expectedSeconds: isFree ? 0 : state.rate.seconds(for: position, slots: state.slots, now: now),
                 waitCause: state.dispatcher.waitCause(now: now.dispatchSeconds), statistics: state.statistics)
         }

@@ -279,7 +279,9 @@ public final class Gate: Sendable {
         }
     }
 
-    func didGetAnswer(_ ticket: Dispatcher.Ticket) { update { $0.dispatcher.onAnswer(to: ticket, now: $1.dispatchSeconds) } }
+    func didGetFirstToken(_ ticket: Dispatcher.Ticket) {
+        update { $0.dispatcher.onAnswer(to: ticket, now: $1.dispatchSeconds) }
+    }
 
     /// Records that a request runs at another server than it was granted.
     package func leaveServer(_ admission: Admission) {
@@ -287,8 +289,9 @@ public final class Gate: Sendable {
     }
 
     /// Releases a slot, or a place in the queue.
-    func leave(_ ticket: Dispatcher.Ticket) {
+    func leave(_ ticket: Dispatcher.Ticket, isAnswered: Bool = false) {
         update { state, now in
+            if isAnswered { state.dispatcher.onAnswer(to: ticket, now: now.dispatchSeconds) }
             let runningBefore = state.running
             if !state.waiters.isEmpty { state.waiters[ticket] = nil }
             state.dispatcher.onEnd(of: ticket)
@@ -354,11 +357,12 @@ public final class Gate: Sendable {
 
     /// This node's own requests do not wait behind guests.
     private func report(_ state: borrowing GateState) {
-        load.set(slots: state.slots, running: state.running, waiting: state.dispatcher.queue.count)
+        let requeued = state.dispatcher.requeued
+        load.set(slots: state.slots, running: state.running - requeued, waiting: state.dispatcher.queue.count + requeued)
     }
 
     public var counts: (slots: Int, running: Int, waiting: Int) {
-        state.withLock { ($0.slots, $0.running, $0.waiting) }
+        state.withLock { ($0.slots, $0.running - $0.dispatcher.requeued, $0.waiting + $0.dispatcher.requeued) }
     }
 }
 

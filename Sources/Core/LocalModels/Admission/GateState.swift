@@ -107,7 +107,10 @@ struct GateState {
     ///
     /// - Returns: the waits that have ended, of requests and of pollers.
     mutating func dispatch(now: UInt64) -> [OneShotWaiter] {
-        var woken = dispatcher.dispatch(now: now.dispatchSeconds).compactMap { waiters.removeValue(forKey: $0) }
+        var woken: [OneShotWaiter] = []
+        if dispatcher.isAwaited {
+            woken = dispatcher.dispatch(now: now.dispatchSeconds).compactMap { waiters.removeValue(forKey: $0) }
+        }
         if !pollers.isEmpty, dispatcher.mayNeedPolls {
             woken += pollers.values
             pollers.removeAll(keepingCapacity: true)

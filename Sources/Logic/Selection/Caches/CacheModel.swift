@@ -48,21 +48,21 @@ struct CacheModel {
     /// Sets this place's entries in the index apart. Nil while it has none.
     private var salt: UInt64?
     private(set) var tokensRead: UInt32 = 0
-    /// The life of a prefix in a contested cache.
-    private var maxAge = UInt32.max
+    /// The life that a prefix gets now.
+    private var life = UInt32.max
     private var requests: UInt16 = 0
     /// The share of prefixes that were still cached, by the number of bits of their age.
     private var hitRates = InlineArray<33, Float>(repeating: 1)
 
     /// - Parameter tokens: nil if the size of the cache is unknown.
     mutating func setSize(tokens: Double?) {
-        maxAge = tokens.map { UInt32(min($0 * Self.lifeShare, Double(UInt32.max))) } ?? .max
+        life = tokens.map { UInt32(min($0 * Self.lifeShare, Double(UInt32.max))) } ?? .max
     }
 
     func match(_ prompt: PromptPrefixes, isContested: Bool = false) -> Match {
         guard let salt else { return Match() }
         return prompt.index.table.withLock { table in
-            var match = textMatch(prompt, in: table, salt: salt, maxAge: isContested ? maxAge : .max)
+            var match = textMatch(prompt, in: table, salt: salt, isContested: isContested)
             if let key = prompt.key, let entry = table.find(key ^ salt) {
                 match.promptsSinceLastTurn = table.clock &- entry.usedAt
             }
@@ -70,10 +70,10 @@ struct CacheModel {
         }
     }
 
-    private func textMatch(_ prompt: PromptPrefixes, in table: PrefixIndex.Table, salt: UInt64, maxAge: UInt32) -> Match {
+    private func textMatch(_ prompt: PromptPrefixes, in table: PrefixIndex.Table, salt: UInt64, isContested: Bool) -> Match {
         func entry(_ count: Int) -> PrefixIndex.Entry? {
             guard count > 0, let entry = table.find(prompt.prefixes[count - 1].hash ^ salt) else { return nil }
-            return tokensRead &- entry.tokensRead <= maxAge ? entry : nil
+            return isContested && tokensRead &- entry.tokensRead > entry.life ? nil : entry
         }
         let count = Self.largest(upTo: prompt.prefixes.count) { entry($0) != nil }
         guard let longest = entry(count) else { return Match() }
@@ -108,6 +108,7 @@ struct CacheModel {
                     entry.streak = UInt16(clamping: streak(of: entry) + 1)
                     entry.tokensRead = tokensRead
                     entry.requests = requests
+                    entry.life = life
                 }
             }
             if let key = prompt.key { table.use(key ^ salt) { _ in } }
@@ -119,9 +120,14 @@ struct CacheModel {
     ///
     /// - Parameter heldSince: `tokensRead` when it was sent.
     func release(_ prompt: PromptPrefixes, heldSince: UInt32) {
-        guard let salt, tokensRead &- heldSince > maxAge / Self.minHeldDivisor else { return }
+        guard let salt, tokensRead &- heldSince > life / Self.minHeldDivisor else { return }
         prompt.index.table.withLock { table in
-            for prefix in prompt.prefixes { table.use(prefix.hash ^ salt) { $0.tokensRead = tokensRead } }
+            for prefix in prompt.prefixes {
+                table.use(prefix.hash ^ salt) { entry in
+                    entry.tokensRead = tokensRead
+                    entry.life = life
+                }
+            }
         }
     }
 
