@@ -4,7 +4,7 @@ import Selection
 
 /// Decides when each request of one model is sent, and to which of the node's servers. A single server is a pool of one.
 ///
-/// It performs no I/O and has no clock. Report each event, and then call `dispatch`. Call that also every few hundredths of a second while
+/// It performs no I/O and has no clock. Report each event, and then call `dispatch`. Call that also several times a second while
 /// requests wait, since some waits end with time. Times are in seconds. docs/internals/dispatcher.md explains the `Rules`.
 package struct Dispatcher: Sendable {
     package struct Settings: Sendable {
@@ -52,11 +52,16 @@ package struct Dispatcher: Sendable {
     package var reserve: OwnerReserve?
     package private(set) var running = 0
     package private(set) var runningGuests = 0
+    /// The requests that have no slot yet, and those of them that are guests'.
+    package private(set) var queued = 0
+    package private(set) var queuedGuests = 0
+    /// The requests that have a slot, and wait for a server again. They count in `running` too.
+    package private(set) var requeued = 0
     package private(set) var queue: FairQueue
     package private(set) var guestQueue: FairQueue
     var places: Places
     /// The requests that have a slot and wait for a server, such as retries. They have had their turn, so they go first.
-    private var returning: [Waiting] = []
+    private var returning: [Waiting] = [] { didSet { requeued = returning.count } }
     /// By ticket.
     private var entries: [Entry?] = []
     private var freeTickets: [Ticket] = []
@@ -73,11 +78,7 @@ package struct Dispatcher: Sendable {
         places = Places(countsPrompts: settings.countsPrompts)
     }
 
-    /// The requests that have no slot yet.
-    package var queued: Int { queue.count + guestQueue.count }
-    /// Those that have one, and wait for a server again. They count in `running` too.
-    package var requeued: Int { returning.count }
-    package var isAwaited: Bool { queued + returning.count > 0 }
+    @inlinable package var isAwaited: Bool { queued + requeued > 0 }
 
     package func hasSlot(isGuest: Bool, now: Double) -> Bool {
         guard running < slots else { return false }
@@ -91,15 +92,16 @@ package struct Dispatcher: Sendable {
     // MARK: Requests
 
     /// Starts a request at once, unless it would pass another or has to wait. Each ticket must be returned with `onEnd`.
-    package mutating func start(_ request: borrowing DispatchRequest, now: Double) -> Ticket? {
-        let ahead = returning.count + queue.count + (request.isGuest || request.lane == .row ? guestQueue.count : 0)
+    package mutating func start(_ request: borrowing DispatchRequest, now: Double) -> (ticket: Ticket, grant: Grant)? {
+        let passesGuests = !request.isGuest && request.lane != .row
+        let ahead = requeued + queued - (passesGuests ? queuedGuests : 0)
         guard ahead == 0, hasSlot(isGuest: request.isGuest, now: now) else { return nil }
         confirmOverduePrompts(now: now)
         let placement = places.place(request, now: now)
         if case .wait = placement { return nil }
         let ticket = register(request)
         send(ticket, request, placement, now: now)
-        return ticket
+        return grant(of: ticket).map { (ticket, $0) }
     }
 
     /// Queues a request. In a full queue it takes the place of another, if that one's user has more. Both tickets stay valid.
@@ -175,7 +177,11 @@ package struct Dispatcher: Sendable {
 
     private subscript(isGuest isGuest: Bool) -> FairQueue {
         get { isGuest ? guestQueue : queue }
-        _modify { if isGuest { yield &guestQueue } else { yield &queue } }
+        _modify {
+            if isGuest { yield &guestQueue } else { yield &queue }
+            queuedGuests = guestQueue.count
+            queued = queue.count + queuedGuests
+        }
     }
 
     private mutating func register(_ request: borrowing DispatchRequest) -> Ticket {

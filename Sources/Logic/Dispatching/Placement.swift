@@ -115,16 +115,22 @@ struct Places: Sendable {
         all.indices.reduce(.infinity) { all[$1].offer.isOpen ? min($0, all[$1].sentTokens) : $0 }
     }
 
+    /// The tokens that a request may count on.
     private func cachedTokens(of request: borrowing DispatchRequest, at index: Int) -> Double {
+        cachedTokens(of: request, at: index, isContested: request.lane == .heavy)
+    }
+
+    private func cachedTokens(of request: borrowing DispatchRequest, at index: Int, isContested: Bool) -> Double {
         guard let prompt = request.prompt else { return 0 }
-        let cached = all[index].work.cachedTokens(of: prompt, isContested: request.lane == .heavy)
-        return min(cached, Double(request.promptTokens))
+        return min(all[index].work.cachedTokens(of: prompt, isContested: isContested), Double(request.promptTokens))
     }
 
     /// A prompt and its answer hold up each request at the server, and wait for its unread prompts.
     private func option(_ index: Int, for request: borrowing DispatchRequest, leastSent: Double) -> Option {
         let cached = cachedTokens(of: request, at: index)
-        let newTokens = Double(request.promptTokens) - cached
+        // An expired prefix earns no wait and no early turn, but may still be there.
+        let likelyCached = request.lane == .heavy ? cachedTokens(of: request, at: index, isContested: false) : cached
+        let newTokens = Double(request.promptTokens) - likelyCached
         let size = Double(all[index].size)
         let others = all[index].outside.running + all[index].outside.waiting
         var crowd = Double(all[index].open + others) / size

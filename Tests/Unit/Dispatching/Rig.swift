@@ -56,7 +56,7 @@ struct Rig {
         request.isStream = true
         request.arrivedAt = now
         configure(&request)
-        if let ticket = dispatcher.start(request, now: now) {
+        if let ticket = dispatcher.start(request, now: now)?.ticket {
             remember(name, ticket, request)
             return didSend(ticket)
         }

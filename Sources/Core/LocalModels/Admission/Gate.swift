@@ -154,8 +154,7 @@ public final class Gate: Sendable {
 
     private func start(_ request: AdmissionRequest, _ state: inout GateState, now: UInt64) -> Admission? {
         guard !state.isClosed,
-            let ticket = state.dispatcher.start(dispatchRequest(request, now: now), now: now.dispatchSeconds),
-            let grant = state.dispatcher.grant(of: ticket)
+            let (ticket, grant) = state.dispatcher.start(dispatchRequest(request, now: now), now: now.dispatchSeconds)
         else { return nil }
         state.statistics.admittedImmediately += 1
         return Admission(ticket: ticket, grant: grant)
@@ -258,7 +257,7 @@ public final class Gate: Sendable {
     }
 
     /// Some waits end with time, so the dispatcher must look this often. It is short beside a server's queue.
-    private static let tickInterval = Duration.milliseconds(25)
+    private static let tickInterval = Duration.milliseconds(50)
 
     private func startTicking() {
         let isDue = state.withLock { state in
@@ -358,7 +357,8 @@ public final class Gate: Sendable {
     /// This node's own requests do not wait behind guests.
     private func report(_ state: borrowing GateState) {
         let requeued = state.dispatcher.requeued
-        load.set(slots: state.slots, running: state.running - requeued, waiting: state.dispatcher.queue.count + requeued)
+        let waiting = state.waiting - state.dispatcher.queuedGuests + requeued
+        load.set(slots: state.slots, running: state.running - requeued, waiting: waiting)
     }
 
     public var counts: (slots: Int, running: Int, waiting: Int) {

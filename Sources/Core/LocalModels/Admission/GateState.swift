@@ -111,7 +111,7 @@ struct GateState {
         if dispatcher.isAwaited {
             woken = dispatcher.dispatch(now: now.dispatchSeconds).compactMap { waiters.removeValue(forKey: $0) }
         }
-        if !pollers.isEmpty, dispatcher.mayNeedPolls {
+        if running > 0, !pollers.isEmpty, dispatcher.mayNeedPolls {
             woken += pollers.values
             pollers.removeAll(keepingCapacity: true)
         }
