@@ -54,14 +54,14 @@ extension LocalRunner {
 
     /// Lets a request that has its slot wait for a server. Returns nil if it may go on.
     ///
-    /// - Parameter tried: the servers that it must not get.
+    /// - Parameter needs: nil for those of a first attempt.
     @inline(never)
-    func requeue(_ request: InferenceRequest, at model: LocalModel, queues: Bool, excluding tried: [InferenceServer] = [])
-        async -> Attempt?
+    func requeue(_ request: InferenceRequest, at model: LocalModel, queues: Bool, needs: ServerNeeds? = nil) async
+        -> Attempt?
     {
         guard let admission = request.admission else { return nil }
         var wanted = admissionRequest(of: request, at: model, queues: queues)
-        wanted.dispatch.needs.excluded = tried.map(\.id)
+        if let needs { wanted.dispatch.needs = needs }
         request.inFlight.awaitAnswerAgain()
         do throws(Gate.Refusal) {
             request.admission = try await model.gate.reenter(admission, as: wanted, for: request.cancellation)

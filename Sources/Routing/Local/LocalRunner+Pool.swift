@@ -44,7 +44,7 @@ extension LocalRunner {
         let patience = min(request.deadline, request.loop.now &+ state.timeouts.start)
         var visit = Visit()
         while true {
-            let grant = request.admission?.grant ?? model.gate.preferredServer(for: wanted, now: request.loop.now)
+            let grant = request.admission?.grant ?? model.gate.preferredServer(for: wanted)
             switch pool.take(grant, for: wanted.needs, now: request.loop.now) {
             case .server(let server, let work, let hasOther, let isTest):
                 if isTest, let admission = request.admission { model.gate.leaveServer(admission) }
@@ -74,13 +74,12 @@ extension LocalRunner {
                 if let failure = visit.lastFailure, pool.supplier == nil || pool.hasUsableServer { return .failed(failure) }
                 return .failed(.stale("site \(state.me.site) has no server for \(model.id) now"))
             }
-            let tried = visit.failed + visit.occupied
-            wanted.needs.excluded = tried.map(\.id)
+            wanted.needs.excluded = (visit.failed + visit.occupied).map(\.id)
             if request.admission != nil, !request.inFlight.holdsSlot {
                 request.admission = model.gate.readmit(wanted)
                 request.inFlight.holdSlot(Slot(of: model.gate, request.admission))
             }
-            if let end = await requeue(request, at: model, queues: queues, excluding: tried) { return end }
+            if let end = await requeue(request, at: model, queues: queues, needs: wanted.needs) { return end }
         }
     }
 

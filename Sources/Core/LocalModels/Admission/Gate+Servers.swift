@@ -42,13 +42,14 @@ extension Gate {
     }
 
     /// The server for a request that needs no slot.
-    package func preferredServer(for request: DispatchRequest, now: UInt64) -> Dispatcher.Grant {
-        state.withLock { $0.dispatcher.preferredServer(for: request, now: now.dispatchSeconds) }
+    package func preferredServer(for request: DispatchRequest) -> Dispatcher.Grant {
+        state.withLock { $0.dispatcher.preferredServer(for: request, now: mesh_monotonic_ns().dispatchSeconds) }
     }
 
     func saturatedRunning(at server: ServerID) -> Int? { state.withLock { $0.dispatcher.saturatedRunning(at: server) } }
 
-    func hasServer(for needs: ServerNeeds, now: UInt64) -> Bool {
-        state.withLock { $0.dispatcher.countSuitable(for: needs, now: now.dispatchSeconds) > 0 }
+    /// It goes by the clock of the grants. By a loop's older time, a job that was too short for a grant could still seem to suit.
+    func hasServer(for needs: ServerNeeds) -> Bool {
+        state.withLock { $0.dispatcher.countSuitable(for: needs, now: mesh_monotonic_ns().dispatchSeconds) > 0 }
     }
 }

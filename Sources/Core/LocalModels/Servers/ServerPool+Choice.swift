@@ -27,7 +27,7 @@ extension ServerPool {
         state.withLock { state in
             let granted = state.members.firstIndex { $0.server.id == grant.server }
             guard let granted, state.members[granted].offer.supports(needs) else {
-                return obstacle(to: needs, among: state.members, now: now)
+                return obstacle(to: needs, among: state.members)
             }
             // A request that has failed already has no time for experiments.
             let tested = state.members.lastIndex {
@@ -43,8 +43,8 @@ extension ServerPool {
         }
     }
 
-    private func obstacle(to needs: ServerNeeds, among members: [Member], now: UInt64) -> Pick {
-        if gate.hasServer(for: needs, now: now) { return .askAgain }
+    private func obstacle(to needs: ServerNeeds, among members: [Member]) -> Pick {
+        if gate.hasServer(for: needs) { return .askAgain }
         var plain = ServerNeeds()
         plain.adapter = needs.adapter
         let usable = members.filter { $0.offer.supports(plain) }
@@ -55,7 +55,7 @@ extension ServerPool {
         }
         var brief = needs
         brief.seconds = 0
-        return gate.hasServer(for: brief, now: now) ? .endsTooSoon : .none
+        return gate.hasServer(for: brief) ? .endsTooSoon : .none
     }
 
     package func hasTrustedServer(besides excluded: [InferenceServer]) -> Bool {
