@@ -34,13 +34,17 @@ def parse_options() -> argparse.Namespace:
     parser = argparse.ArgumentParser(prog="scripts/bench load", description=__doc__)
     parser.add_argument("--program", type=existing_file, default=PROGRAM, help="measure this one instead of a build")
     parser.add_argument("--old-program", type=existing_file, help="also measure four sites of this one, as `old`")
+    parser.add_argument("--mixed", action="store_true", help="in `sites`, every second site runs the old program")
     parser.add_argument("--router", nargs="+", choices=ROUTERS, default=list(ROUTERS))
     parser.add_argument("--work", nargs="+", choices=WORKS, default=list(WORKS))
     parser.add_argument("--servers", type=positive_integer, default=DEFAULT_SERVERS, help="the load grows with them")
     parser.add_argument("--seed", nargs="+", type=int, default=[0], help="each picks texts, lengths and pauses")
     parser.add_argument("--jobs", type=positive_integer, default=1, help="measurements at a time")
     parser.add_argument("--load", type=existing_file, help="only hold the lines of an earlier run against the aims")
-    return parser.parse_args()
+    options = parser.parse_args()
+    if options.mixed and not options.old_program:
+        parser.error("--mixed needs --old-program")
+    return options
 
 
 async def record_lags(lags: list[float]) -> None:
@@ -60,7 +64,7 @@ async def perform(options: argparse.Namespace, work: str, router: str, seed: int
         for server in servers:
             stack.callback((await server.start()).close)
         setup = Setup(program, [server.port for server in servers], details.limits, folder, stack,
-                      details.model, details.entries)
+                      details.model, details.entries, options.old_program if options.mixed else None)
         ports = await asyncio.to_thread(ROUTERS[router], setup)
         await asyncio.sleep(SETTLE_SECONDS)
         run = Run(ports, servers, router in ROUTERS_WITH_BATCHES, seed, details.is_sticky)

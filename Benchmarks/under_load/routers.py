@@ -5,6 +5,7 @@ from __future__ import annotations
 import contextlib
 import dataclasses
 import hashlib
+import itertools
 import pathlib
 from collections.abc import Callable
 
@@ -30,6 +31,8 @@ class Setup:
     #: As in `Work`.
     model: dict[str, str] = dataclasses.field(default_factory=dict)
     entries: int = 1
+    #: Set if every second site runs another program.
+    other_program: pathlib.Path | None = None
 
 
 def tokens() -> list[dict[str, str]]:
@@ -47,7 +50,8 @@ def start_nodes(setup: Setup, site_count: int) -> list[int]:
     sites = SITES[:min(site_count, len(setup.server_ports))]
     pools = {site: [f"{url(port)}/v1" for port in setup.server_ports[index::len(sites)]]
              for index, site in enumerate(sites)}
-    nodes = PooledSites(setup.folder, pools, programs=dict.fromkeys(sites, setup.program), tokens=tokens(),
+    programs = dict(zip(sites, itertools.cycle([setup.program, setup.other_program or setup.program])))
+    nodes = PooledSites(setup.folder, pools, programs=programs, tokens=tokens(),
                         model_settings=setup.model, limits=setup.limits, routing={"policy": "best"})
     setup.stack.callback(close_quietly, nodes)
     return [api_port(node) for node in nodes.nodes[:setup.entries]]

@@ -182,10 +182,9 @@ def test_a_heavy_user_waits_for_a_light_one_and_everybody_is_told(stack, tmp_pat
     entry = site.node if enters_at_server else site.sites.add("gpu", "n2")
     wait_for("the model is known", lambda: entry.read("/mesh/catalog")["models"], SECONDS)
     light = site.send("light", token=USER_TOKENS[1])
-    headers = {"Authorization": f"Bearer {USER_TOKENS[0]}"}
     agents = []
     for number in range(40):
-        agents.append(site.threads.submit(entry.ask, f"agent{number}", headers=headers))
+        agents.append(site.threads.submit(entry.ask, f"agent{number}"))
         site.await_requests(number + 2)
     # Beside a light request, a server runs 32 others.
     assert len(site.server.arrivals) == 33

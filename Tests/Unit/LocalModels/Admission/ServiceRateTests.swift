@@ -8,13 +8,13 @@ import Testing
     @Test func noEstimateBeforeTheFirstRelease() {
         var rate = ServiceRate()
         #expect(rate.seconds(for: 1, slots: 2, now: 0) == nil)
-        rate.becameFull(now: Self.second)
+        rate.capacityChanged(isFull: true, now: Self.second)
         #expect(rate.seconds(for: 1, slots: 2, now: 9 * Self.second) == nil)
     }
 
     @Test func queueTimeFollowsTheReleaseRate() throws {
         var rate = ServiceRate()
-        rate.becameFull(now: Self.second)
+        rate.capacityChanged(isFull: true, now: Self.second)
         for step in 1...20 as ClosedRange<UInt64> {
             rate.slotReleased(slots: 4, isFull: true, now: Self.second * (1 + 2 * step))
         }
@@ -30,7 +30,7 @@ import Testing
     @Test func burstsOfReleasesAreAveraged() throws {
         var rate = ServiceRate()
         var now = Self.second
-        rate.becameFull(now: now)
+        rate.capacityChanged(isFull: true, now: now)
         for round in 1...6 {
             now += 15 * Self.second
             for leaving in 1...8 {
@@ -48,18 +48,18 @@ import Testing
 
     @Test func idleTimeIsIgnored() throws {
         var rate = ServiceRate()
-        rate.becameFull(now: Self.second)
+        rate.capacityChanged(isFull: true, now: Self.second)
         rate.slotReleased(slots: 1, isFull: false, now: 2 * Self.second)
         // An hour with nothing to do.
         #expect(try #require(rate.seconds(for: 1, slots: 1, now: 3600 * Self.second)) == 1)
-        rate.becameFull(now: 3600 * Self.second)
+        rate.capacityChanged(isFull: true, now: 3600 * Self.second)
         rate.slotReleased(slots: 1, isFull: true, now: 3601 * Self.second)
         #expect(try #require(rate.seconds(for: 1, slots: 1, now: 3601 * Self.second)) == 1)
     }
 
     @Test func noEstimateIfNoTimeHasPassed() {
         var rate = ServiceRate()
-        rate.becameFull(now: 5)
+        rate.capacityChanged(isFull: true, now: 5)
         rate.slotReleased(slots: 1, isFull: true, now: 5)
         #expect(rate.seconds(for: 1, slots: 1, now: 5) == nil)
     }
