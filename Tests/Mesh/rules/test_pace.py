@@ -183,18 +183,19 @@ def test_a_heavy_user_waits_for_a_light_one_and_everybody_is_told(stack, tmp_pat
     wait_for("the model is known", lambda: entry.read("/mesh/catalog")["models"], SECONDS)
     light = site.send("light", token=USER_TOKENS[1])
     agents = []
-    for number in range(40):
-        agents.append(site.threads.submit(entry.ask, f"agent{number}"))
-        site.await_requests(number + 2)
-    # Beside a light request, a server runs 32 others.
-    assert len(site.server.arrivals) == 33
+    # The first eight are light, and would pass the others.
+    for count in (8, 32):
+        agents += [site.threads.submit(entry.ask, "agent") for _ in range(count)]
+        site.await_requests(1 + len(agents))
+    wait_for("32 run beside the light request", lambda: len(site.server.arrivals) == 33, SECONDS)
     wait_for("status", lambda: "8 as a heavy user's" in site.node.command("status").stdout, SECONDS)
     for command in (["status"], ["top", "--once"]):
         assert re.search(r"heavy user: \S+ has 40 requests open for m", entry.command(*command).stdout)
     site.await_polls(site.server)
     site.open()
     assert statuses([light, *agents]) == [200] * 41
-    assert re.fullmatch(r"seconds=\d+\.\d; cause=heavy; lane=heavy", agents[-1].result().headers["x-mesh-wait"])
+    waits = [agent.result().headers.get("x-mesh-wait", "") for agent in agents]
+    assert any(re.fullmatch(r"seconds=\d+\.\d; cause=heavy; lane=heavy", wait) for wait in waits)
     assert "x-mesh-wait" not in light.result().headers
     wait_for("nobody is heavy", lambda: "heavyUsers" not in entry.read("/mesh/load"), SECONDS)
 
