@@ -10,7 +10,7 @@ package enum Lane: String, Sendable {
     case row
 }
 
-/// Whose turn a request uses: that of its entry site, of a project there, and of a user. Names are hashed with `key`.
+/// The entry site, project and user that a request is charged to in the fair queue. Names are hashed with `key`.
 package struct Turn: Sendable {
     package var site: UInt64
     /// 0 unless the project has a weight of its own.

@@ -2,7 +2,7 @@ import Gossip
 
 /// Who a history's clients are, and what the node sees of them. By default each is a user of its own, who streams from vLLM.
 struct RandomUsers {
-    /// Of every four clients, so many are one user's agents, and so many send rows.
+    /// The number of clients in each group of four that are one user's agents, and the number that send batch rows.
     private var agents = 0
     private var rows = 0
     private(set) var streams = true

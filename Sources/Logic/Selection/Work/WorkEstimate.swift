@@ -14,8 +14,6 @@ public struct Outlook: Sendable {
     var meanRunning = 0.0
     /// The least time for which this node's requests have run there.
     var youngestSeconds = 0.0
-    /// The uncached tokens that this node has sent there in the last minutes.
-    var recentNewTokens = 0.0
     /// Nil unless the place is another node that reports its work.
     var reportedServers: Int?
 

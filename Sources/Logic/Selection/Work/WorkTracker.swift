@@ -26,9 +26,8 @@ public final class WorkTracker: Sendable {
         /// More than one if the place is a cluster behind one address.
         var serverCount = 1
         var trial = SpeedTrial()
-        /// The recent mean of `running`, and the uncached tokens of the recent prompts.
-        var meanRunning = DecayingSum(lifetimeSeconds: 5)
-        var recentNewTokens = DecayingSum(lifetimeSeconds: 600)
+        /// The recent mean of `running`.
+        var meanRunning = MovingMean(lifetimeSeconds: 5)
         private var advancedAt: UInt64 = 0
 
         /// The prompt tokens that wait for one of this node's servers, there and at the node. Any other wait counts as the tokens that the
@@ -50,7 +49,6 @@ public final class WorkTracker: Sendable {
             let seconds = Double(now - advancedAt) * 1e-9
             advancedAt = now
             meanRunning.advance(bySeconds: seconds, towards: Double(running))
-            recentNewTokens.advance(bySeconds: seconds)
         }
 
         private func idleTime(now: UInt64) -> UInt64 {
@@ -107,7 +105,7 @@ public final class WorkTracker: Sendable {
                 running: (Double(state.running) + outside) / servers,
                 meanRunning: (state.meanRunning.value + outside) / servers,
                 youngestSeconds: state.running > 0 ? Double(now - min(state.lastSentAt ?? now, now)) * 1e-9 : 0,
-                recentNewTokens: state.recentNewTokens.value, reportedServers: state.reported?.report.servers)
+                reportedServers: state.reported?.report.servers)
         }
     }
 
@@ -130,7 +128,6 @@ public final class WorkTracker: Sendable {
             let isTrial = state.isTrialDue(now: now) || state.isTrialDueForOthers(now: now)
             let hasOutsideQueue = state.outside.waiting > 0
             state.trial.didChoose()
-            state.recentNewTokens.add(uncached)
             state.cache.insert(prompt, uncachedTokens: uncached)
             state.reported?.add(tokens: uncached)
             state.meanUncachedTokens += (uncached - state.meanUncachedTokens) * Self.promptWeight
@@ -184,7 +181,6 @@ public final class WorkTracker: Sendable {
             state.cache = CacheModel()
             state.speed = ServerSpeed()
             state.reported = nil
-            state.recentNewTokens.reset()
             state.hasReportedCachedTokens = false
         }
     }
@@ -211,6 +207,7 @@ public final class WorkTracker: Sendable {
         var total = 0.0
         var serverCount = 0
         var reading = Mean()
+        // One slow server must not set the speed of another that was not tried.
         var isAnyDoubted = false
         var writing = Mean()
         for server in servers {
@@ -224,7 +221,7 @@ public final class WorkTracker: Sendable {
                 writing.add(state.speed.writing)
             }
         }
-        // One slow server must not speak for another that was not tried. A cluster's speed is that of all its servers together, so each of them counts with all its prompts.
+        // A cluster's speed is that of all its servers together, so each of them counts with all its prompts.
         let others = servers.count > 1 ? (total - least) / Double(servers.count - 1) : 0
         return WorkReport(
             servers: serverCount, leastTokens: least, otherTokens: serverCount > 1 ? max(others, least) : 0,
