@@ -121,7 +121,7 @@ let package = Package(
         module(
             "Emulation", ["Base", "Transport", "Trust", "CLinux"],
             resources: [.embedInCode("Globus/worker.py"), .embedInCode("Globus/scheduler.py")], optimizedInReleases),
-        module("Simulation", ["Scaling", "Selection"]),
+        module("Simulation", ["Dispatching"]),
 
         module("OperatingSystem", ["Transport", "Storage"], optimizedInReleases),
         module("Configuration", ["Globus", "OperatingSystem", "Scaling", "Selection"], optimizedInReleases),

@@ -89,8 +89,8 @@ def measure(options: argparse.Namespace, case: tuple[str, str, int]) -> Figures:
 
 
 def applies(work: Work, router: str) -> bool:
-    """One pool has one node, and only nodes have a model's settings."""
-    if router == "pool":
+    """One site has no choice of entries, and only nodes have a model's settings."""
+    if router in ("pool", "replicas"):
         return work.entries == 1
     return router in ("sites", "old") or not work.model
 

@@ -13,6 +13,7 @@ from cache_routing.routers import close_quietly, run_nginx, run_smg, url
 
 from testkit.rigs.job_sites import Node
 from testkit.rigs.pooled_sites import PooledSites, token_settings
+from testkit.rigs.replicas import Replicas
 
 from .client import USER_TOKENS
 
@@ -57,6 +58,15 @@ def start_nodes(setup: Setup, site_count: int) -> list[int]:
     return [api_port(node) for node in nodes.nodes[:setup.entries]]
 
 
+def start_replicas(setup: Setup) -> list[int]:
+    """Two replicas of one site share all servers, and get the requests in rotation."""
+    urls = [f"{url(port)}/v1" for port in setup.server_ports]
+    model = {"id": "m", "backend": {"kind": "openai", "urls": urls}, **setup.model}
+    site = Replicas(setup.folder, 2, models=[model], tokens=tokens(), limits=setup.limits)
+    setup.stack.callback(close_quietly, site)
+    return [api_port(node) for node in site.nodes]
+
+
 def start_routers(setup: Setup, start: Callable[[list[int], pathlib.Path, contextlib.ExitStack], int]) -> list[int]:
     folders = [setup.folder / str(number) for number in range(setup.entries)]
     for folder in folders:
@@ -69,7 +79,8 @@ ROUTERS: dict[str, Callable[[Setup], list[int]]] = {
     "nginx": lambda setup: start_routers(setup, run_nginx),
     "smg": lambda setup: start_routers(setup, run_smg),
     "pool": lambda setup: start_nodes(setup, site_count=1),
+    "replicas": start_replicas,
     "sites": lambda setup: start_nodes(setup, site_count=len(SITES)),
 }
 #: Behind the others, a script stands for a batch.
-ROUTERS_WITH_BATCHES = ("pool", "sites")
+ROUTERS_WITH_BATCHES = ("pool", "replicas", "sites")

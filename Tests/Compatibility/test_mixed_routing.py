@@ -8,15 +8,14 @@ from testkit.rigs.caching_sites import CachingSites, text
 def test_a_released_node_relieves_a_busy_home_and_keeps_its_conversation(released, tmp_path):
     document = text("document", 4000)
     with CachingSites(tmp_path, {"a": 1, "b": 1}, programs={"b": released}) as sites:
-        # A second held prompt would measure the first, and make home seem too fast to need a cache.
-        with sites.busy("a", prompts=[text("long", 100_000)]):
+        with sites.busy("a"):
             assert sites.home.ask(document).headers["x-mesh-site"] == "b"
         assert sites.home.ask(document + "Why?").headers["x-mesh-site"] == "b"
         assert sites.home.ask().headers["x-mesh-site"] == "a"
 
 
 @pytest.mark.parametrize("stream", [False, True])
-def test_a_released_node_spills_here_and_its_receipts_replay(released, tmp_path, stream):
+def test_a_released_node_spills_here_and_its_receipts_are_explained(released, tmp_path, stream):
     with CachingSites(tmp_path, {"a": 1, "b": 2, "c": 1}, slots=2, programs={"a": released}) as sites:
         with sites.busy("a"):
             answers = [sites.home.ask(text(0, 2000), stream=stream)]
@@ -25,4 +24,4 @@ def test_a_released_node_spills_here_and_its_receipts_replay(released, tmp_path,
         for answer in answers:
             assert answer.status_code == 200 and "meshnode-work" not in answer.headers
             receipt = sites.receipt(answer.headers["x-request-id"])
-            assert "the same" in sites.home.command("receipts", receipt["id"], "--replay").stdout
+            assert "OTHER PROMPTS" in sites.home.command("receipts", receipt["id"]).stdout

@@ -33,16 +33,25 @@ struct SharedBackends {
         guard let model = models[entry.id], model.variant.state == .running, let servers = Self.servers(of: entry.backend)
         else { return nil }
         let name = SHA256Digest.of("\(entry.id) \(servers)").hex.prefix(32)
-        return SharedLimit(name: "slots \(name)") { model.gate.setShare($0) }
+        let dividesSlots = !Self.measuresSlots(entry.backend)
+        return SharedLimit(name: "slots \(name)") { model.gate.setShare($0, dividesSlots: dividesSlots) }
     }
 
-    /// Tells a model's servers from others. Nil if their slots are only measured, as each replica does for its own requests.
+    /// Whether the slots are only measured, as each replica does for its own requests.
+    private static func measuresSlots(_ backend: BackendConfiguration) -> Bool {
+        switch backend {
+        case .openAI(let server): server.slots == nil && !server.otherURLs.isEmpty
+        case .job(let job): job.slots == nil
+        case .globusCompute, .first, .simulated: false
+        }
+    }
+
+    /// Tells a model's servers from others.
     private static func servers(of backend: BackendConfiguration) -> String? {
         switch backend {
         case .openAI(let server):
-            guard server.slots != nil || server.otherURLs.isEmpty else { return nil }
             return ([server.url] + server.otherURLs).sorted().map(place).joined(separator: " ")
-        case .job(let job): return job.slots == nil ? nil : "jobs"
+        case .job: return "jobs"
         case .globusCompute(let globus): return globus.endpoint
         case .first(let gateway): return place(of: gateway.url)
         case .simulated: return nil

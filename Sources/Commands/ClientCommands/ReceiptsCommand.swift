@@ -86,6 +86,12 @@ package enum ReceiptsCommand {
     /// Repeats the routing decision locally, using only the receipt.
     private static func replay(_ body: [UInt8], _ invocation: Invocation) throws(CommandFailure) {
         let receipt = try receipt(body)
+        if let version = receipt.decision?.version, version != Decision.currentVersion {
+            throw CommandFailure(
+                exitCode: 1,
+                message: "receipt \(receipt.id) cannot be replayed: another version of meshnode made its choices, by other "
+                    + "rules; without --replay, it is shown")
+        }
         guard let decision = receipt.decision, decision.isInRange else {
             throw CommandFailure(
                 exitCode: 1, message: "receipt \(receipt.id) holds no choices that this version can replay")
@@ -141,7 +147,7 @@ extension Receipt {
         }
         if decision.steps.isEmpty { text += "\nNo site was chosen.\n" }
         for number in decision.steps.indices {
-            text += "\n\(number + 1). \(decision.narrative(number))\n\n\(decision.table(number))"
+            text += "\n\(number + 1). \(decision.narrative(number))\n\n\(decision.table(number, first: candidates))"
         }
         return text
     }
@@ -178,12 +184,14 @@ extension Decision {
         return "\(thousandths / 1000).\(String(repeating: "0", count: 3 - rest.count))\(rest) s"
     }
 
-    fileprivate func table(_ number: Int) -> String {
+    /// - Parameter first: the candidates at the first step. Another version's figures cannot be computed again for later ones.
+    fileprivate func table(_ number: Int, first: [Receipt.Seen]) -> String {
         let (step, places) = (steps[number], among(number))
         var table = Table([
             "", "SITE", "CHANCE", "SLOTS", "RUNNING", "WAITING", "SENT SINCE", "LOAD HEARD", "ROUND TRIP", "EXCLUDED",
         ])
-        let scores = isInRange ? scores(step) : []
+        let recorded = number == 0 && first.count == places.count ? first : []
+        let scores = isInRange ? scores(step) : recorded.map(\.score)
         for (index, place) in places.enumerated() where step.loads.indices.contains(index) {
             let load = step.loads[index]
             let loadAge: String
@@ -202,7 +210,7 @@ extension Decision {
             ])
         }
         var parts = WaitTable()
-        for (place, wait) in zip(places, isInRange ? waits(number) : []) { parts.add(place.name, wait) }
+        for (place, wait) in zip(places, isInRange ? waits(number) : recorded.map(\.wait)) { parts.add(place.name, wait) }
         return table.text + parts.text
     }
 }

@@ -57,31 +57,42 @@ extension Dispatcher {
         places.index(of: server).flatMap { places.all[$0].saturatedOpen }
     }
 
-    /// What a request would meet at the server that it would get, for the choice of a site.
-    package func outlook(for request: borrowing DispatchRequest, now: Double, clock: UInt64) -> Outlook? {
+    /// The requests that the servers have from other clients than this node.
+    package var outsideLoad: OutsideLoad { places.all.reduce(into: OutsideLoad()) { $0.add($1.outside) } }
+
+    /// What a request would meet at the server that it would get, and in the queue before it. The choice of a site compares that.
+    package func outlook(for request: borrowing DispatchRequest, now: Double) -> Outlook? {
         guard let prompt = request.prompt, let index = places.cheapest(for: request, now: now) else { return nil }
-        var outlook = places.all[index].work.outlook(for: prompt, now: clock)
-        guard places.hasBulk else { return outlook }
-        let servers = Double(places.all.indices.reduce(0) { places.all[$1].offer.isOpen ? $0 + places.all[$1].size : $0 })
-        if request.lane == .heavy {
-            outlook.addQueued(requests: Double(queue.count) / servers)
-        } else if request.lane == .light, settings.countsPrompts {
-            let size = Double(places.all[index].size)
-            let queuedTokens = Double(queue.lightCount * request.promptTokens) / servers
-            outlook.passBulk(
-                requests: Double(places.all[index].open - places.all[index].light) / size,
-                leavingTokens: places.all[index].window.unreadLightTokens + queuedTokens)
-        }
+        let passesBulk = places.passesBulk(request.lane)
+        var outlook = places.all[index].cache.outlook(for: prompt)
+        let servers = Double(max(trustedServers, 1))
+        outlook.readingSpeed = places.all[index].window.readingSpeed
+        outlook.crowd = Double(passesBulk ? queue.lightCount : queue.count) / servers
+        outlook.unreadTokens = queue.lightTokens / servers
+        outlook.unreadTokens += places.all[index].otherUnreadTokens / Double(places.all[index].size)
+        places.all[index].addLoad(to: &outlook, passesBulk: passesBulk)
         return outlook
     }
 
-    /// Lets the choice of a site count the requests that have a slot and wait for a server.
-    ///
-    /// - Parameter seconds: their expected wait, if it is not for prompts.
-    package func publishQueue(requests: Int, seconds: Double) {
-        let open = places.all.count { $0.offer.isOpen }
-        for place in places.all {
-            place.work.setQueue(requests: place.offer.isOpen ? Double(requests) / Double(open) : 0, seconds: seconds)
+    private var trustedServers: Int {
+        places.all.indices.reduce(0) { places.all[$1].offer.isTrusted ? $0 + places.all[$1].size : $0 }
+    }
+
+    /// The prompts that another node's request would wait for; nil if no server takes requests.
+    package var workReport: WorkReport? {
+        let servers = trustedServers
+        guard servers > 0 else { return nil }
+        var least = Double.infinity
+        var total = 0.0
+        var speed: Double?
+        for index in places.all.indices where places.all[index].offer.isTrusted {
+            let tokens = places.all[index].window.unreadTokens + places.all[index].otherUnreadTokens
+            least = min(least, tokens / Double(places.all[index].size))
+            total += tokens
+            if let own = places.all[index].window.readingSpeed { speed = max(speed ?? 0, own) }
         }
+        let queued = (queue.lightTokens + guestQueue.lightTokens) / Double(servers)
+        let others = servers > 1 ? (total - least) / Double(servers - 1) + queued : 0
+        return WorkReport(servers: servers, leastTokens: least + queued, otherTokens: others, readingSpeed: speed)
     }
 }

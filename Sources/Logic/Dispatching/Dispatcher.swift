@@ -48,6 +48,8 @@ package struct Dispatcher: Sendable {
     package let settings: Settings
     /// The most requests that may run at once, at all servers together.
     package var slots: Int
+    /// The replicas of this node's site that use the same servers, with this node.
+    package var replicas = 1 { didSet { for index in places.all.indices { places.all[index].replicas = replicas } } }
     /// Nil unless the site's own users come first. Other sites' users then wait in `guestQueue`.
     package var reserve: OwnerReserve?
     package private(set) var running = 0
@@ -119,7 +121,9 @@ package struct Dispatcher: Sendable {
         }
         let ticket = register(request)
         entries[ticket]?.isWaiting = true
-        self[isGuest: request.isGuest].add(Waiting(ticket: ticket, request: request, dueAt: places.dueAt(of: request)))
+        var waiting = Waiting(ticket: ticket, request: request, dueAt: places.dueAt(of: request))
+        if request.lane == .light { waiting.lightTokens = places.leastNewTokens(of: request) }
+        self[isGuest: request.isGuest].add(waiting)
         return (ticket, displaced)
     }
 
@@ -320,11 +324,12 @@ package struct Dispatcher: Sendable {
     // MARK: Servers
 
     /// Adds a server, or changes what it offers.
-    package mutating func offer(_ offer: ServerOffer, at server: ServerID, work: WorkTracker) {
+    package mutating func offer(_ offer: ServerOffer, at server: ServerID, cache: CacheTracker) {
         let leastSent = offer.isOpen ? places.leastSentTokens : .infinity
         let index = places.index(of: server) ?? places.all.count
-        if index == places.all.count { places.all.append(Place(id: server, work: work, offer: offer)) }
+        if index == places.all.count { places.all.append(Place(id: server, cache: cache, offer: offer)) }
         places.all[index].offer = offer
+        places.all[index].replicas = replicas
         // A server that joins must not get all new text until it has caught up.
         if leastSent.isFinite { places.all[index].sentTokens = max(places.all[index].sentTokens, leastSent) }
     }
@@ -343,11 +348,13 @@ package struct Dispatcher: Sendable {
 
     /// Applies what a health check has found.
     ///
-    /// - Parameter size: more than one if the server is a cluster behind one address.
-    package mutating func onCheck(of server: ServerID, isUp: Bool, size: Int, outside: OutsideLoad) {
+    /// - Parameters:
+    ///   - size: more than one if the server is a cluster behind one address.
+    ///   - ownRequests: those of `report` that are this node's, for any model. If nil, all are.
+    package mutating func onCheck(of server: ServerID, isUp: Bool, size: Int, _ report: ServerMetrics?, ownRequests: Int?) {
         guard let index = places.index(of: server) else { return }
         if !isUp { places.all[index].forgetMeasurements() }
         places.all[index].size = max(size, 1)
-        places.all[index].outside = outside
+        places.all[index].outside.observe(report, ownRequests: ownRequests)
     }
 }

@@ -1,3 +1,5 @@
+import Selection
+
 /// The waiting requests of a model. Interactive requests go before rows, and each kind is shared fairly between sites, projects and users.
 ///
 /// While both kinds wait, rows get `batchShare` of the tokens, so they never starve. Each interactive request adds credit in proportion to its
@@ -14,6 +16,7 @@ package struct FairQueue: Sendable {
     private var rows = Flow()
     private var credit = 0.0
     package private(set) var lightCount = 0
+    private(set) var lightTokens = 0.0
     /// The prompt tokens of the rows.
     private(set) var rowTokens = 0
 
@@ -33,13 +36,14 @@ package struct FairQueue: Sendable {
     }
 
     mutating func add(_ waiting: Waiting) {
-        tally(waiting.request, 1)
+        tally(waiting, 1)
         if waiting.request.lane == .row { rows.add(waiting) } else { interactive.add(waiting) }
     }
 
-    private mutating func tally(_ request: borrowing DispatchRequest, _ change: Int) {
-        if request.lane == .light { lightCount += change }
-        if request.lane == .row { rowTokens += change * request.promptTokens }
+    private mutating func tally(_ waiting: borrowing Waiting, _ change: Int) {
+        lightTokens += Double(change) * waiting.lightTokens
+        if waiting.request.lane == .light { lightCount += change }
+        if waiting.request.lane == .row { rowTokens += change * waiting.request.promptTokens }
     }
 
     /// The first request in fair order for which `body` has a result.
@@ -72,7 +76,7 @@ package struct FairQueue: Sendable {
             credit = min(credit + tokens * batchShare / (1 - batchShare), Double(Rules.Order.maxTokens))
         }
         if rows.count == 0 { credit = 0 }
-        tally(waiting.request, -1)
+        tally(waiting, -1)
         return waiting
     }
 

@@ -1,9 +1,13 @@
+import Selection
+
 /// A request in a queue.
 struct Waiting: Sendable {
     let ticket: Int
     let request: DispatchRequest
     /// A user's requests are tried in this order.
     var dueAt: Double
+    /// The new tokens of a light request, when it arrived. Other requests hold up no light one.
+    var lightTokens = 0.0
 }
 
 /// The waiting requests of all sites, of one site, of one project there, or of one user.

@@ -1,3 +1,5 @@
+import Selection
+
 /// Decides which requests are heavy: those of a user who has many more open than the other users of the same model.
 ///
 /// Alone, a user is heavy from the ninth request on. Beside users with five requests each, it takes the 29th.

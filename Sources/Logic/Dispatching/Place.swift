@@ -4,11 +4,12 @@ import Selection
 /// One of a model's servers, as the dispatcher counts it.
 struct Place: Sendable {
     let id: ServerID
-    /// What the choice of a site knows of the same server. The dispatcher asks it what is cached.
-    let work: WorkTracker
+    let cache: CacheTracker
     var offer: ServerOffer
     /// More than one if it is a cluster behind one address.
     var size = 1
+    /// The replicas of this node's site that use it. Each has an equal part of the limits on bulk.
+    var replicas = 1
     /// The requests that other clients have there.
     var outside = OutsideLoad()
     /// This node's requests there, and those of them that are light.
@@ -28,13 +29,27 @@ struct Place: Sendable {
     private(set) var saturatedOpen: Int?
     private var fullSince: Double?
 
-    init(id: ServerID, work: WorkTracker, offer: ServerOffer) {
+    init(id: ServerID, cache: CacheTracker, offer: ServerOffer) {
         self.id = id
-        self.work = work
+        self.cache = cache
         self.offer = offer
     }
 
     var memoryShare: Double { report?.memoryShare ?? 0 }
+
+    /// What holds up a request beyond this node's own prompts, as tokens to read: other clients' queues, and a full memory.
+    var otherUnreadTokens: Double {
+        let forMemory = memoryShare > Rules.Memory.maxForBulk ? Rules.Memory.largePromptTokens * Double(size) : 0
+        return Double(outside.waiting) * Rules.Cost.outsidePromptTokens + forMemory
+    }
+
+    /// Adds what one of its servers has to do.
+    ///
+    /// - Parameter passesBulk: whether to leave out the bulk work, which gives way to a light request.
+    func addLoad(to outlook: inout Outlook, passesBulk: Bool) {
+        outlook.crowd += Double((passesBulk ? light : open) + outside.running + outside.waiting) / Double(size)
+        outlook.unreadTokens += (passesBulk ? window.unreadLightTokens : window.unreadTokens) / Double(size)
+    }
 
     // MARK: Room
 
@@ -48,7 +63,7 @@ struct Place: Sendable {
 
     private func hasUsedUpBulkShare(now: Double) -> Bool {
         let isAhead = now < min(readAt - Rules.Window.pollSeconds, bulkAt)
-        return isAhead || open - light >= Rules.Share.maxBulkRequests * size
+        return isAhead || (open - light) * replicas >= Rules.Share.maxBulkRequests * size
     }
 
     private func shortage(isBulk: Bool, now: Double) -> WaitCause? {
@@ -87,9 +102,10 @@ struct Place: Sendable {
             return
         }
         let speed = window.speed
-        readAt = max(readAt, now) + prompt.tokens / speed / Rules.Share.maxReading
+        let tokens = prompt.tokens * Double(replicas)
+        readAt = max(readAt, now) + tokens / speed / Rules.Share.maxReading
         guard let bulkShare else { return }
-        lastBulk = (now, prompt.tokens / bulkShare)
+        lastBulk = (now, tokens / bulkShare)
         bulkAt = now + lastBulk.tokens / speed
     }
 
@@ -106,6 +122,7 @@ struct Place: Sendable {
         noteSaturation(isFull: isAwaited && shortage(isBulk: true, now: now) != nil, now: now)
         let hasProgressed = new?.tokenCount == nil || new?.tokenCount != report?.tokenCount
         report = new
+        cache.setSize(tokens: new?.memoryTokens.map { $0 * (1 - memoryShare) })
         guard let new else { return }
         window.onPoll(waiting: new.waiting, uncounted: open - new.running, hasProgressed: hasProgressed, now: now)
     }

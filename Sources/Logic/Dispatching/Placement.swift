@@ -122,29 +122,24 @@ struct Places: Sendable {
 
     private func cachedTokens(of request: borrowing DispatchRequest, at index: Int, isContested: Bool) -> Double {
         guard let prompt = request.prompt else { return 0 }
-        return min(all[index].work.cachedTokens(of: prompt, isContested: isContested), Double(request.promptTokens))
+        return min(all[index].cache.cachedTokens(of: prompt, isContested: isContested), Double(request.promptTokens))
     }
 
-    /// A prompt and its answer hold up each request at the server, and wait for its unread prompts.
+    func passesBulk(_ lane: Lane) -> Bool { hasBulk && countsPrompts && lane == .light }
+
     private func option(_ index: Int, for request: borrowing DispatchRequest, leastSent: Double) -> Option {
         let cached = cachedTokens(of: request, at: index)
         // An expired prefix earns no wait and no early turn, but may still be there.
         let likelyCached = request.lane == .heavy ? cachedTokens(of: request, at: index, isContested: false) : cached
-        let newTokens = Double(request.promptTokens) - likelyCached
-        let size = Double(all[index].size)
-        let others = all[index].outside.running + all[index].outside.waiting
-        var crowd = Double(all[index].open + others) / size
-        var unread = all[index].window.unreadTokens
-        if hasBulk, countsPrompts, request.lane == .light {
+        var outlook = Outlook(newTokens: Double(request.promptTokens) - likelyCached)
+        all[index].addLoad(to: &outlook, passesBulk: passesBulk(request.lane))
+        if passesBulk(request.lane) {
             // Light requests keep to the first few servers, and so leave the others to the bulk.
-            let light = Double(all[index].light + others) / size
-            crowd = max(light, Rules.Share.laneRequests) + Rules.Share.laneStep * Double(index)
-            unread = all[index].window.unreadLightTokens
+            outlook.crowd = max(outlook.crowd, Rules.Share.laneRequests) + Rules.Share.laneStep * Double(index)
         }
-        var cost = (newTokens + WorkEstimator.answerAsPromptTokens) * (1 + crowd)
-        cost += Rules.Cost.unreadWeight * unread / size
+        var cost = outlook.cost
         // Idle servers take turns at new text, so that even a single client uses all their caches.
-        if crowd == 0 { cost += min(all[index].sentTokens - leastSent, newTokens) }
+        if outlook.crowd == 0 { cost += min(all[index].sentTokens - leastSent, outlook.newTokens) }
         return Option(index: index, cachedTokens: cached, cost: cost)
     }
 
@@ -152,7 +147,7 @@ struct Places: Sendable {
     private func patience(for best: Option, over ready: Option, _ lane: Lane) -> Double {
         let forCache = Rules.Cost.cachePatience * (best.cachedTokens - ready.cachedTokens) / Rules.nominalSpeed
         let leavesLane =
-            hasBulk && countsPrompts && lane == .light && all[best.index].light > 0 && all[ready.index].light == 0
+            passesBulk(lane) && all[best.index].light > 0 && all[ready.index].light == 0
         let joinsQueue = all[ready.index].outside.waiting > all[best.index].outside.waiting
         return max(forCache, leavesLane || joinsQueue ? Rules.Cost.calmPatienceSeconds : 0)
     }
@@ -167,9 +162,14 @@ struct Places: Sendable {
     /// A heavy request is due the later, the more a server has to read of it. All others keep their order.
     func dueAt(of request: borrowing DispatchRequest) -> Double {
         guard request.lane == .heavy, countsPrompts else { return request.arrivedAt }
+        return request.dueAt(newTokens: leastNewTokens(of: request))
+    }
+
+    /// What the server with the best cache would have to read.
+    func leastNewTokens(of request: borrowing DispatchRequest) -> Double {
         var cached = 0.0
         for index in all.indices where all[index].offer.isOpen { cached = max(cached, cachedTokens(of: request, at: index)) }
-        return request.dueAt(newTokens: Double(request.promptTokens) - cached)
+        return (Double(request.promptTokens) - cached).rounded()
     }
 }
 

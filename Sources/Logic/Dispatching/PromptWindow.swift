@@ -1,3 +1,5 @@
+import Selection
+
 /// Counts the prompts that a server has been sent and has not confirmed, and those that it has just confirmed.
 ///
 /// A stream's first token confirms its prompt. Without a stream, the server's metrics do. Where nothing can, the server is kept busy.
@@ -25,6 +27,9 @@ struct PromptWindow: Sendable {
             if values.count < Rules.Window.samples { values.append(value) } else { values[next] = value }
             next = (next + 1) % Rules.Window.samples
         }
+
+        /// Speeds go by this, since most prompts also wait for others.
+        var upperQuartile: Double? { values.isEmpty ? nil : values.sorted()[values.count * 3 / 4] }
     }
 
     /// Oldest first.
@@ -34,6 +39,9 @@ struct PromptWindow: Sendable {
     private var confirmed: [(at: Double, tokens: Double)] = []
     private var delays = Samples()
     private var speeds = Samples()
+    private var longSpeeds = Samples()
+    /// The speed of long prompts alone, by which sites are compared. Nil until it is measured.
+    private(set) var readingSpeed: Double?
     /// The shortest recent wait of a prompt that was alone, less its reading: the way to the server and back, and one step.
     private var delaySeconds = 0.0
     /// When an answer last confirmed a prompt.
@@ -45,11 +53,8 @@ struct PromptWindow: Sendable {
         return confirmed.reduce(0) { $1.at >= since ? $0 + $1.tokens : $0 }
     }
 
-    /// Prompt tokens a second. It is the upper quartile, since most prompts also wait for others.
-    var speed: Double {
-        let sorted = speeds.values.sorted()
-        return sorted.isEmpty ? Rules.nominalSpeed : sorted[sorted.count * 3 / 4]
-    }
+    /// Prompt tokens a second.
+    var speed: Double { speeds.upperQuartile ?? Rules.nominalSpeed }
 
     mutating func add(_ prompt: Prompt) {
         var prompt = prompt
@@ -94,8 +99,9 @@ struct PromptWindow: Sendable {
             if hasProgressed || isFirstSign { unread[index].polls += 1 }
             let prompt = unread[index]
             let isRead = prompt.polls >= Rules.Window.pollsToConfirm
-            let isOverdue = now - prompt.sentAt >= Rules.Window.overdueSeconds
-            let isLost = now - prompt.sentAt >= Rules.Window.frozenSeconds
+            let lateSeconds = now - prompt.sentAt - prompt.tokens / Rules.nominalSpeed
+            let isOverdue = lateSeconds >= Rules.Window.overdueSeconds
+            let isLost = lateSeconds >= Rules.Window.frozenSeconds
             let hasBegun = isOverdue && (isRead || isRunning)
             if isRead, !prompt.isStream {
                 confirm(at: index, isTimed: true, now: now)
@@ -109,9 +115,13 @@ struct PromptWindow: Sendable {
     private mutating func confirm(at index: Int, isTimed: Bool, now: Double) {
         let prompt = remove(at: index)
         let seconds = max(now - prompt.sentAt, .ulpOfOne)
-        if isTimed, prompt.isStream || prompt.tokens >= Rules.Window.minPolledSampleTokens {
+        if isTimed, prompt.isStream || prompt.tokens >= Rules.Window.longPromptTokens {
             let speed = prompt.tokens / seconds
             speeds.add(prompt.isCompared ? speed : min(speed, Rules.nominalSpeed))
+        }
+        if isTimed, prompt.isCompared, prompt.tokens >= Rules.Window.longPromptTokens {
+            longSpeeds.add(prompt.tokens / seconds)
+            readingSpeed = longSpeeds.upperQuartile
         }
         if prompt.wasAlone {
             delays.add(min(max(seconds - prompt.tokens / Rules.nominalSpeed, 0), Rules.Window.silentSeconds))
@@ -139,5 +149,7 @@ struct PromptWindow: Sendable {
     mutating func forgetMeasurements() {
         delays = Samples()
         speeds = Samples()
+        longSpeeds = Samples()
+        readingSpeed = nil
     }
 }

@@ -35,6 +35,8 @@ package struct ServerOffer: Sendable, Equatable {
 
     package init(isOpen: Bool = true) { self.isOpen = isOpen }
 
+    var isTrusted: Bool { isOpen && !isEjected }
+
     /// Whether it can run such a request at all.
     package func supports(_ needs: borrowing ServerNeeds) -> Bool {
         guard isOpen, withdrawn.isDisjoint(with: needs.capabilities) else { return false }

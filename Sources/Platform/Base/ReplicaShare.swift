@@ -3,7 +3,7 @@ public struct ReplicaShare: Sendable, Equatable {
     public static let whole = ReplicaShare(position: 0, count: 1)
 
     private let position: Int
-    private let count: Int
+    public let count: Int
 
     /// - Parameter position: among the `count` replicas, by their names.
     public init(position: Int, count: Int) {

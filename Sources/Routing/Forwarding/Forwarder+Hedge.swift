@@ -183,7 +183,7 @@ extension Forwarder {
         _ request: InferenceRequest, _ hedge: Hedge
     ) {
         let now = request.loop.now
-        request.inFlight.endWork()
+        request.inFlight.endPrompt()
         // Record the elapsed time as a lower bound.
         wait.recordTimeout(now: now)
         if let end {

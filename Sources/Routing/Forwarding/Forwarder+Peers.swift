@@ -16,7 +16,7 @@ extension Forwarder {
         if let range = connection.head.first(named: "meshnode-work", in: connection.headBytes),
             let work = WorkReport(UnsafeRawBufferPointer(rebasing: connection.headBytes[range]))
         {
-            load.work.apply(work, now: now)
+            load.update(work, now: now)
         }
         return true
     }

@@ -41,10 +41,11 @@ final class Forwarder: Sendable {
         candidate.load.recordStart(now: request.loop.now)
         if queues { request.didQueue(in: state) } else { request.earlyHead?.expectsSlot(at: candidate.load) }
         var call = UpstreamCall(to: upstream, .peer(candidate, queues: queues))
-        request.beginWork(at: candidate.load.work)
+        request.trackPrompt(in: candidate.load.cache)
+        if let tokens = request.inFlight.prompt?.newTokens { candidate.load.addPrompt(newTokens: tokens) }
         defer {
             request.inFlight.isQueued = false
-            request.inFlight.endWork()
+            request.inFlight.endPrompt()
             candidate.load.ended(reported: call.isLoadReported)
         }
         if upstream.link.isFar {
@@ -272,7 +273,11 @@ final class Forwarder: Sendable {
         let delivered = request.partialResponse?.tokensDelivered ?? 0
         let relay = Relay(request: request, source: source, site: site, forwarder: self, server: server, wait: wait)
         guard source.status < 400 else { return await relay.relayError(fields) }
-        if let work = request.inFlight.work, !source.isEventStream { work.answerBegan(now: request.loop.now) }
+        if !source.isEventStream, request.inFlight.prompt != nil {
+            request.inFlight.prompt?.wasRead = true
+            // The load report in the head must not count this prompt.
+            if request.inFlight.peer != nil { request.inFlight.didGetFirstToken() }
+        }
         if let adaptation = request.attempt.adaptation { request.attempt.model?.refused.learn(adaptation.trial) }
         let isUnchanged = request.attempt.form.rewriters.isEmpty
         let attempt = isUnchanged ? await relay.run(decorate: fields) : await relay.runRewritten(decorate: fields)

@@ -77,7 +77,7 @@ public final class PeerClient: Sendable {
                 let lines = response?.body.split(separator: UInt8(ascii: "\n")) ?? []
                 guard let report = lines.first?.withUnsafeBytes({ LoadReport($0) }) else { return }
                 if let work = lines.dropFirst().first?.withUnsafeBytes({ WorkReport($0) }) {
-                    candidate.load.work.apply(work, now: context.loop.now)
+                    candidate.load.update(work, now: context.loop.now)
                 }
                 candidate.load.probeAnswered(
                     slots: report.slots, running: report.running, waiting: report.waiting, now: context.loop.now)

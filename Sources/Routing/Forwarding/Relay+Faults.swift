@@ -76,7 +76,7 @@ extension Relay {
             let events = UnsafeRawBufferPointer(rebasing: request.inFlight.scratch.readable[checkedBytes..<completeBytes])
             checkedBytes = completeBytes
             if let fault = faultAtBeginning(events, awaitsText: awaitsText) { return await reject(fault, decorate) }
-            if awaitsText || request.inFlight.work != nil { observer.observe(events) }
+            if awaitsText || request.inFlight.prompt != nil { observer.observe(events) }
             if !awaitsText || observer.tokens > 0 || observer.finished { break }
             if !opensEarly, !hasBegun { recordBeginning() }
             hasBegun = !opensEarly

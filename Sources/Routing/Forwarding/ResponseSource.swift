@@ -119,14 +119,14 @@ struct TimedResponse<Source: ResponseSource>: ResponseSource {
         prompt?.wasRead()
         clock?.firstToken(now: loop.now)
         inFlight.didGetFirstToken()
-        inFlight.work?.answerBegan(now: loop.now)
+        inFlight.prompt?.wasRead = true
     }
 
     func didReceiveLastChunk() {
         if let prompt, inFlight.tap.reportedUsage.finish != nil { prompt.wasRead() }
-        if let work = inFlight.work, status < 300 {
-            work.answerBegan(now: loop.now)
-            inFlight.endWork()
+        if inFlight.prompt != nil, status < 300 {
+            inFlight.prompt?.wasRead = true
+            inFlight.endPrompt()
         }
         inFlight.releaseSlot(isAnswered: status < 300)
     }

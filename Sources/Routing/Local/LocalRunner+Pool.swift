@@ -46,11 +46,11 @@ extension LocalRunner {
         while true {
             let grant = request.admission?.grant ?? model.gate.preferredServer(for: wanted)
             switch pool.take(grant, for: wanted.needs, now: request.loop.now) {
-            case .server(let server, let work, let hasOther, let isTest):
+            case .server(let server, let cache, let hasOther, let isTest):
                 if isTest, let admission = request.admission { model.gate.leaveServer(admission) }
                 request.inFlight.setServer(server, of: pool)
                 request.attempt.requestName = nil
-                request.attempt.poolWork = work
+                request.attempt.poolCache = cache
                 let mayMove = request.history.attemptsLeft > 1 && visit.receivedBy + 1 < Self.maxServersOfPool
                 request.attempt.hasOtherServer = mayMove && hasOther
                 request.attempt.failedServers = mayMove && !hasOther ? visit.failed : nil

@@ -238,12 +238,12 @@ public final class LocalRunner: Sendable {
         if request.attempt.cacheProtection == .reuseSwitch {
             call.prompt = await decideReuse(request, of: model, at: server)
         }
-        request.beginWork(at: request.attempt.poolWork ?? model.gate.load.work)
+        request.trackPrompt(in: request.attempt.poolCache ?? model.gate.load.cache)
         if server.hasRanks { request.chooseRank(at: server) }
         if request.isMultiple { server.multipleRequests.add(1, ordering: .relaxed) }
         let attempt = await forwarder.attempt(request, &call, fields: fields)
         if request.isMultiple { server.multipleRequests.subtract(1, ordering: .relaxed) }
-        request.inFlight.endWork()
+        request.inFlight.endPrompt()
         if let rank = request.attempt.rank.take() { server.ranks.withLock { $0.end(rank) } }
         if case .answered = attempt { return attempt }
         noteIfBusy(attempt, at: server, of: model, request)

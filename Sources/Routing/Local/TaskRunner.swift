@@ -51,9 +51,9 @@ final class TaskRunner: Sendable {
             } catch {
                 return .failed(error)
             }
-            request.beginWork(at: model.gate.load.work, isBuffered: true)
+            request.trackPrompt(in: model.gate.load.cache)
             let attempt = await relay(task, request, model, fields: fields)
-            request.inFlight.endWork()
+            request.inFlight.endPrompt()
             withExtendedLifetime(payload) {}
             if case .answered = attempt { task.didComplete() } else { task.abandon() }
             guard attempt.isAdapted else { return attempt }

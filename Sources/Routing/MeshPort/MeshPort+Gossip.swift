@@ -39,7 +39,7 @@ extension MeshPort {
                 return await sendError(exchange, 404, "no_such_model", "this node does not have that model")
             }
             var text = LoadReport(of: model).text.description
-            if let work = model.workReport(now: exchange.worker.loop.now) { text += "\n\(work.text)" }
+            if let work = model.gate.workReport { text += "\n\(work.text)" }
             await exchange.respond(status: 200, contentType: "text/plain", body: text)
         } catch { await sendError(exchange, error.status, "bad_body", error.reason) }
     }

@@ -85,8 +85,8 @@ struct AttemptState {
     var cacheProtection = CacheProtection.shared
     /// The name that the current server needs in place of the one that it lists.
     var requestName: String?
-    /// The tracker of the server, if it is one of a pool.
-    var poolWork: WorkTracker?
+    /// The cache of the server, if it is one of a pool.
+    var poolCache: CacheTracker?
     /// Set if it has waited noticeably in the queue.
     var wait: Gate.Wait?
     /// The data-parallel rank of the server that is to run it; nil if the server chooses.
@@ -128,15 +128,11 @@ extension InferenceRequest {
         }
     }
 
-    /// Records that the request is sent to a place, until `InFlightRequest.endWork`.
-    ///
-    /// - Parameter isBuffered: whether the place may hold a stream back until it is complete.
-    func beginWork(at tracker: @autoclosure () -> WorkTracker, isBuffered: Bool = false) {
+    /// Records that the prompt is sent to a place, until `InFlightRequest.endPrompt`.
+    func trackPrompt(in cache: @autoclosure () -> CacheTracker) {
         guard let prompt else { return }
-        let answersOnceRead = isStream || !route.generatesText
-        let work = tracker().begin(prompt, isStream: answersOnceRead && !isBuffered, now: loop.now)
         // A translation says that nothing was cached if its server has not said anything.
-        inFlight.beginWork(work, mayInventZero: attempt.form.route.isTranslated)
+        inFlight.beginPrompt(cache().begin(prompt), mayInventZero: attempt.form.route.isTranslated)
     }
 
     /// Records that another node has given a queued request its slot. It asks for the body of any other before that waits for a server.

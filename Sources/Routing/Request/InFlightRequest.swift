@@ -73,8 +73,8 @@ public final class InFlightRequest {
     private(set) var wasEvicted = false
     /// Whether the response may report no cached tokens without knowing.
     private var mayInventZero = false
-    /// The current attempt as its place's tracker knows it.
-    private(set) var work: TrackedRequest?
+    /// The prompt of the current attempt, as its place's cache knows it.
+    var prompt: TrackedPrompt?
     /// Whether it waits in a queue, as far as this node knows.
     var isQueued = false
 
@@ -167,20 +167,18 @@ public final class InFlightRequest {
         slot = nil
     }
 
-    func beginWork(_ work: TrackedRequest, mayInventZero: Bool) {
-        self.work = work
+    func beginPrompt(_ prompt: TrackedPrompt, mayInventZero: Bool) {
+        self.prompt = prompt
         self.mayInventZero = mayInventZero
     }
 
     /// Lets the place's tracker learn from the attempt. Further calls do nothing.
     @inline(never)
-    func endWork() {
-        guard let work = work.take() else { return }
+    func endPrompt() {
+        guard let prompt = prompt.take() else { return }
         let usage = tap.reportedUsage
         let cached = mayInventZero && usage.cachedTokens == 0 ? nil : usage.cachedTokens
-        work.end(
-            TrackedRequest.Usage(promptTokens: usage.inputTokens, cachedTokens: cached, answerTokens: usage.outputTokens),
-            now: worker.loop.now)
+        prompt.end(promptTokens: usage.inputTokens, cachedTokens: cached)
     }
 
     /// Whether the server of a pool that has the request hangs.

@@ -13,7 +13,7 @@ struct PromptLayout {
     private static let maxBillingBytes = 512
 
     /// - Parameter sharers: a hash of who shares cached prompts with this request.
-    func prefixes(model: String, sharers: UInt64, answer: PromptPrefixes.Answer = .unknown, in index: PrefixIndex)
+    func prefixes(model: String, sharers: UInt64, in index: PrefixIndex)
         -> PromptPrefixes
     {
         var builder = PromptPrefixes.Builder(for: index, hasFiles: scan.hasImages || scan.hasAudio)
@@ -31,7 +31,7 @@ struct PromptLayout {
                 append(turns, to: &builder)
             }
         }
-        return PromptPrefixes(builder, tokens: scan.estimatedPromptTokens, answer: answer)
+        return PromptPrefixes(builder, tokens: scan.estimatedPromptTokens)
     }
 
     /// A linked file ends a prefix, since a short address stands for many tokens.

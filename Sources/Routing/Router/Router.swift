@@ -193,16 +193,17 @@ public final class Router: Sendable {
         let (now, random) = (request.loop.now, state.random(request.worker))
         let step = progress.slot.trail.next(
             &progress.attemptPlan, state.choice, for: request.needs, prompt: request.prompt,
-            pool: routes.homeOutlook(for: request.prompt, request.needs, request.priority, now: now), now: now,
+            home: routes.homeOutlook(for: request.prompt, request.needs, request.priority, now: now), now: now,
             random: &random.generator)
         guard let step else { return nil }
-        let expectation = request.prompt == nil ? nil : progress.slot.trail.expectation(state.choice)
+        let expectation = request.prompt == nil ? nil : progress.slot.trail.expectation()
         if recorder.isTracing { request.trace?.beginAttempt(progress.receipt) }
         let candidates = routes.candidates
         let candidate = candidates[step.index]
         if request.mayWait {
             let due = state.choice.claimProbes(
-                beside: step, of: progress.attemptPlan, candidates, for: request.needs, work: expectation?.work, now: now)
+                beside: step, of: progress.attemptPlan, candidates, for: request.needs, outlook: expectation?.outlook,
+                now: now)
             if due != 0 { peers.probe(due, of: routes, from: request.worker) }
         }
         let site = candidate.node.siteName

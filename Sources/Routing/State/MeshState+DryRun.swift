@@ -21,7 +21,7 @@ extension MeshState {
         let prompt = PromptPrefixes(PromptPrefixes.Builder(for: prefixes), tokens: needs.contextTokens)
         let step = trail.next(
             &attemptPlan, choice, for: needs, prompt: prompt,
-            pool: routes.homeOutlook(for: prompt, needs, .interactive, now: now),
+            home: routes.homeOutlook(for: prompt, needs, .interactive, now: now),
             now: now, random: &random)
         return (step, trail.candidateSnapshots(choice))
     }

@@ -92,15 +92,13 @@ public final class MeshState: Sendable {
         guard routes.tracksWork else { return }
         guard request.route.generatesText else {
             request.prompt = request.tokensToEncode(scan).map {
-                PromptPrefixes(PromptPrefixes.Builder(for: prefixes), tokens: $0, answer: .absent)
+                PromptPrefixes(PromptPrefixes.Builder(for: prefixes), tokens: $0)
             }
             return
         }
         let layout = PromptLayout(scan: scan, body: request.receivedBytes)
         let sharers = request.hashOfCacheSharers(in: routes.promptCache, at: me)
-        let usualTokens = request.lengths == 0 ? nil : lengths.meanTokens(of: request.lengths)
-        let answer = PromptPrefixes.Answer.text(usualTokens: usualTokens, maxTokens: scan.maxTokens)
-        request.prompt = layout.prefixes(model: routes.id, sharers: sharers, answer: answer, in: prefixes)
+        request.prompt = layout.prefixes(model: routes.id, sharers: sharers, in: prefixes)
         request.needs.affinity = layout.affinity(model: routes.id, sharers: sharers)
     }
 

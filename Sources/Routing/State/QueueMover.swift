@@ -78,7 +78,7 @@ final class QueueMover {
         let isAtSource = (request.inFlight.target ?? state.me) == source.node
         guard isAtSource, request.inFlight.isQueued, request.cancellation.reason == nil else { return false }
         let waitedSeconds = Double(loop.now - wait.since) * 1e-9
-        return QueueMove.isDue(request.needs, waitedSeconds: waitedSeconds, settings: state.choice.settings)
+        return QueueMove.isDue(request.needs, waitedSeconds: waitedSeconds)
             && state.choice.exclusion(of: target, for: request.needs, now: loop.now) == nil
     }
 }

@@ -84,7 +84,7 @@ public final class ModelRoutes: Sendable {
     /// A candidate's load as operators see it. Like other nodes' reports, it includes the requests that bypass the node.
     public func shownLoad(of candidate: Candidate) -> LiveLoad.Sample {
         var sample = candidate.load.sample()
-        guard candidate.isLocal, let outside = local?.outsideLoad else { return sample }
+        guard candidate.isLocal, let outside = local?.gate.outsideLoad else { return sample }
         sample.running = max(min(sample.running + outside.running, sample.slots), sample.running)
         sample.waiting += outside.waiting
         return sample

@@ -201,7 +201,7 @@ public struct RoutingViewBuilder {
         for model in load.models {
             let known = self.load(node.id, model.id)
             known.update(slots: model.slots, running: model.running, waiting: model.waiting, now: lastContactAt)
-            if let work = model.work { known.work.apply(gossiped: work, now: lastContactAt) }
+            known.update(model.work ?? .idle, now: lastContactAt)
             known.learn(
                 walltimeEnds: model.walltimeRemainingSeconds.map { lastContactAt &+ LiveLoad.nanoseconds($0) },
                 tokensPerSecond: model.tokensPerSecond)
@@ -262,7 +262,7 @@ private struct RouteTable {
 
     mutating func add(_ candidate: Candidate, _ target: RouteTarget) {
         let id = candidate.variant.id
-        if candidate.variant.state != .running, candidate.variant.parent == nil { candidate.load.work.forget() }
+        if candidate.variant.state != .running, candidate.variant.parent == nil { candidate.load.cache.forget() }
         if candidate.variant.isRetired(nowSeconds: wallSeconds()) {
             for name in [id] + candidate.variant.aliases where retired[name]?.count ?? 0 < Shortlist.maxCandidates {
                 retired[name, default: []].append(candidate)

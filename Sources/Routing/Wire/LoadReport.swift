@@ -1,5 +1,4 @@
 import Base
-import CLinux
 import Gossip
 import LocalModels
 import Transport
@@ -56,7 +55,7 @@ extension LoadReport {
     }
 }
 
-/// The text is `servers=2; least=0; others=5100; reading=7000; writing=45`. Later versions may append more.
+/// The text is `servers=2; least=0; others=5100; reading=7000; writing=0`. A speed of 0 is unknown.
 extension WorkReport {
     init?(_ bytes: UnsafeRawBufferPointer) {
         var reader = Digits(bytes)
@@ -64,12 +63,10 @@ extension WorkReport {
             reader.skip(name) ? reader.number(upTo: Self.maxNumber).map(Double.init) : nil
         }
         guard let servers = number(after: "servers="), let least = number(after: "; least="),
-            let others = number(after: "; others="),
-            let reading = number(after: "; reading="), let writing = number(after: "; writing="),
+            let others = number(after: "; others="), let reading = number(after: "; reading="),
             reader.isAtEnd || reader.skip(";")
         else { return nil }
-        self.init(
-            servers: Int(servers), leastTokens: least, otherTokens: others, readingSpeed: reading, writingSpeed: writing)
+        self.init(servers: Int(servers), leastTokens: least, otherTokens: others, readingSpeed: reading)
     }
 
     var text: ShortText {
@@ -82,8 +79,7 @@ extension WorkReport {
         text.append(Int(otherTokens))
         text.append("; reading=")
         text.append(Int(readingSpeed ?? 0))
-        text.append("; writing=")
-        text.append(Int(writingSpeed ?? 0))
+        text.append("; writing=0")
         return text
     }
 }
@@ -93,6 +89,6 @@ extension ResponseSink {
     @inline(never)
     func reportLoad(of model: LocalModel, withWork: Bool = true) {
         field("Meshnode-Load", LoadReport(of: model).text)
-        if withWork, let work = model.workReport(now: mesh_monotonic_ns()) { field("Meshnode-Work", work.text) }
+        if withWork, let work = model.gate.workReport { field("Meshnode-Work", work.text) }
     }
 }

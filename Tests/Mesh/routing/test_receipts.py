@@ -39,7 +39,7 @@ RECEIPT = {
     "reason": unknown_or(REASON), "tries": count, "bounces": count, "candidates": [CANDIDATE], "outcome": text,
     "usage": {"milliseconds": count, "inputTokens": count, "outputTokens": count, "estimated": flag}}
 DECISION = {
-    "version": count, "settings": {"failureRest": count}, "limits": {"refusals": count, "failovers": count},
+    "version": count, "limits": {"refusals": count, "failovers": count},
     "places": [{"site": text, "node": text, "isLocal": flag}],
     "steps": [{"now": count, "random": count, "ended": lambda value: isinstance(value, str), "excluded": lambda value: True}]}
 ELSEWHERE = {"beta": "gamma", "gamma": "beta"}

@@ -60,15 +60,18 @@ def test_a_request_leaves_free_slots_only_while_prompts_wait(sites):
 
 
 def test_the_policy_home_keeps_a_request_at_a_busy_site(tmp_path):
-    with CachingSites(tmp_path, {"a": 1, "b": 1}, routing={"policy": "home"}) as sites, sites.busy("a"):
-        assert place(sites.home.ask()) == ("a", "home")
+    with CachingSites(tmp_path, {"a": 1, "b": 1}, routing={"policy": "home"}) as sites:
+        with sites.busy("a", prompts=[text("long", 20_000)]):
+            assert place(sites.home.ask()) == ("a", "home")
 
 
 @pytest.mark.parametrize("stream", [False, True])
-def test_a_response_reports_the_prompts_of_other_nodes(sites, stream):
-    with sites.busy("b", entry=1):
-        sites.home.ask(name="m@b", stream=stream).raise_for_status()
-        assert waits(sites, sites.home.ask())["b"]["promptsSeconds"] > 0
+def test_a_response_reports_the_prompts_of_other_nodes(tmp_path, stream):
+    document = text("document", 150_000)
+    with CachingSites(tmp_path, {"a": 1, "b": 2}) as sites, sites.busy("b", entry=1):
+        sites.home.ask(document, "m@b", stream=stream).raise_for_status()
+        # The busy server may be the one that has the document.
+        assert waits(sites, sites.home.ask(document, "m@b"))["b"]["promptsSeconds"] > 0
 
 
 @pytest.mark.parametrize("path", [*DIALECTS, COMPLETIONS])

@@ -48,6 +48,15 @@ import Testing
         ] { #expect(narrative.contains(line), "\(line)\n\(narrative)") }
     }
 
+    @Test func anotherVersionsFiguresAreShownAsRecorded() throws {
+        let narrative = try receipt {
+            $0.decision?.version = 3
+            $0.candidates[1].score = 0.87
+            $0.candidates[1].wait?.promptsSeconds = 0.321
+        }.narrative
+        #expect(narrative.contains("0.87") && narrative.contains("321 ms"), "\(narrative)")
+    }
+
     @Test func untrustedTextCannotAddLines() throws {
         let narrative = try receipt {
             $0.user = "mallory\n1. after 0.000 s to \u{1b}[2J"

@@ -7,16 +7,16 @@ import Gossip
 
 /// Plays one history with the nodes' own choice of sites, their dispatchers and their moves.
 struct IdlingWorld {
-    /// The rules of release 0.4.0 that can be put back from outside, to show that the search finds their faults.
+    /// Faults that are planted, to show that the search finds them.
     enum OldRule {
         case ignoresOutsideLoad
-        case slowStartBans
+        case keepsRequestsInTheirQueues
     }
 
     private struct Server {
         let site: Int
         var engine: SteppingServer
-        let work: WorkTracker
+        let tracker: CacheTracker
         var writtenTokens = 0.0
         /// The latest prompt of each conversation that it has cached, oldest first.
         var cache: [(conversation: Int, tokens: Int)] = []
@@ -58,11 +58,11 @@ struct IdlingWorld {
         var hasAnswerBegun = false
         var moves = 0
         var site = 0
-        var atEntry: TrackedRequest?
+        var atEntry: TrackedPrompt?
         var ticket = -1
         /// The tokens that its server had cached when it was sent there.
         var cachedTokens = 0
-        var atServer: TrackedRequest?
+        var atServer: TrackedPrompt?
     }
 
     private static let tickSeconds = 0.01
@@ -82,7 +82,7 @@ struct IdlingWorld {
     private let users: RandomUsers
     private var heavyUsers = HeavyUsers()
     private let oldRule: OldRule?
-    private let choice: Choice
+    private let choice = Choice()
     private let index = PrefixIndex(capacity: 1 << 14, secret: 1)
     private var random: SplitMix64
     private var servers: [Server]
@@ -113,12 +113,9 @@ struct IdlingWorld {
         self.history = history
         self.users = users
         self.oldRule = oldRule
-        var settings = Choice.Settings()
-        if oldRule == .slowStartBans { settings.maxSlowStartSeconds = nil }
-        choice = Choice(settings: settings)
         random = SplitMix64(seed: seed)
         servers = zip(history.sites, history.slowness).map {
-            Server(site: $0, engine: Self.engine(slowness: $1), work: WorkTracker())
+            Server(site: $0, engine: Self.engine(slowness: $1), tracker: CacheTracker())
         }
         sites = (0..<history.siteCount).map { site in
             let candidate = Candidate(
@@ -139,7 +136,7 @@ struct IdlingWorld {
             while let next = faults.last, next.at <= seconds { begin(faults.removeLast().fault) }
             if tick % Self.ticksPerPoll == 0 { poll() }
             if tick % Self.ticksPerQuickPoll == 0 { pollForDispatchers() }
-            if tick % Self.ticksPerMove == 0 { moveQueuedRequests() }
+            if tick % Self.ticksPerMove == 0, oldRule != .keepsRequestsInTheirQueues { moveQueuedRequests() }
             if tick < history.clients { ask(client: tick) }
             retryDueRequests()
             for server in servers.indices { step(server) }
@@ -163,13 +160,13 @@ struct IdlingWorld {
             servers[server].downUntil = seconds + duration
             offer(server)
             for request in servers[server].requests.sorted() {
-                leave(server, request, usage: TrackedRequest.Usage())
+                leave(server, request)
                 retryAfterCrash(request, at: servers[server].site)
             }
             servers[server] = Server(
                 site: servers[server].site, engine: Self.engine(slowness: history.slowness[server]),
-                work: servers[server].work)
-            servers[server].work.forget()
+                tracker: servers[server].tracker)
+            servers[server].tracker.forget()
             servers[server].downUntil = seconds + duration
         }
     }
@@ -245,16 +242,17 @@ struct IdlingWorld {
         let candidates = sites.map(\.candidate)
         var needs = needs(of: request)
         var loads = candidates.loads
-        let pool = sites[0].dispatcher.outlook(for: dispatchRequest(request), now: seconds, clock: now)
-        choice.estimateWork(of: requests[request].prompt, at: candidates, pool: pool, for: &needs, &loads, now: now)
+        let home = sites[0].dispatcher.outlook(for: dispatchRequest(request), now: seconds)
+        choice.addOutlooks(of: requests[request].prompt, at: candidates, home: home, for: &needs, &loads, now: now)
         let step = requests[request].attempts.next(choice, candidates, loads.span, for: needs, now: now, random: &random)
         let site = step?.index ?? 0
         requests[request].site = site
         requests[request].sentAt = seconds
         if site != 0 {
             candidates[site].load.recordStart(now: now)
-            requests[request].atEntry = candidates[site].load.work.begin(
-                requests[request].prompt, isStream: isStream(request), now: now)
+            let prompt = candidates[site].load.cache.begin(requests[request].prompt)
+            candidates[site].load.addPrompt(newTokens: prompt.newTokens)
+            requests[request].atEntry = prompt
         }
         if sites[site].stalledUntil > seconds {
             retries.append((seconds + Self.failureDelaySeconds, request, true))
@@ -277,10 +275,10 @@ struct IdlingWorld {
         }
     }
 
-    private mutating func endAttempt(of request: Int, usage: TrackedRequest.Usage? = nil) {
+    private mutating func endAttempt(of request: Int, isAnswered: Bool = false) {
         guard let tracked = requests[request].atEntry.take() else { return }
-        tracked.end(usage ?? TrackedRequest.Usage(), now: now)
-        sites[requests[request].site].candidate.load.ended(reported: usage != nil)
+        tracked.end()
+        sites[requests[request].site].candidate.load.ended(reported: isAnswered)
     }
 
     private mutating func moveQueuedRequests() {
@@ -303,7 +301,7 @@ struct IdlingWorld {
     private func mayMove(_ request: Int) -> Bool {
         let needs = needs(of: request)
         return QueueMove.isAllowed(needs, moves: requests[request].moves)
-            && QueueMove.isDue(needs, waitedSeconds: seconds - requests[request].sentAt, settings: choice.settings)
+            && QueueMove.isDue(needs, waitedSeconds: seconds - requests[request].sentAt)
     }
 
     // MARK: A site
@@ -315,24 +313,22 @@ struct IdlingWorld {
         let running = live.reduce(0) { $0 + servers[$1].requests.count }
         guard site != 0 else { return load.set(slots: slots, running: running, waiting: sites[site].dispatcher.queued) }
         load.update(slots: slots, running: running, waiting: sites[site].dispatcher.queued, now: now)
-        if let work = WorkTracker.report(on: live.map { servers[$0].work }, now: now) {
-            load.work.apply(work, now: now)
-        }
+        if let work = sites[site].dispatcher.workReport { load.update(work, now: now) }
     }
 
     private mutating func offer(_ server: Int) {
         var offer = ServerOffer(isOpen: servers[server].downUntil <= seconds)
         offer.slots = Self.slotsPerServer
-        sites[servers[server].site].dispatcher.offer(offer, at: server, work: servers[server].work)
+        sites[servers[server].site].dispatcher.offer(offer, at: server, cache: servers[server].tracker)
     }
 
     private mutating func poll() {
         for (index, server) in servers.enumerated() where server.downUntil <= seconds {
             offer(index)
             guard users.haveMetrics else { continue }
-            let counts = (running: server.engine.running.count, waiting: server.engine.waiting.count)
-            if oldRule != .ignoresOutsideLoad { server.work.observe(counts, ownRequests: server.requests.count) }
-            sites[server.site].dispatcher.onCheck(of: index, isUp: true, size: 1, outside: server.work.outsideLoad)
+            let ownRequests = oldRule == .ignoresOutsideLoad ? nil : server.requests.count
+            let counts = ServerMetrics(running: server.engine.running.count, waiting: server.engine.waiting.count)
+            sites[server.site].dispatcher.onCheck(of: index, isUp: true, size: 1, counts, ownRequests: ownRequests)
             readMetrics(of: index)
         }
         for site in sites.indices where sites[site].stalledUntil <= seconds { report(site: site) }
@@ -351,7 +347,6 @@ struct IdlingWorld {
             memoryShare: server.engine.memoryShare)
         metrics.memoryTokens = Double(server.engine.hardware.memoryTokens)
         metrics.tokenCount = server.writtenTokens
-        server.work.observeMemory(usedShare: server.engine.memoryShare, tokens: metrics.memoryTokens)
         sites[server.site].dispatcher.onPoll(metrics, of: index, now: seconds)
         dispatch(at: server.site)
     }
@@ -382,14 +377,13 @@ struct IdlingWorld {
         }
         let dispatcher = sites[site].dispatcher
         sites[site].rules.checkRoom(at: dispatcher, now: seconds)
-        dispatcher.publishQueue(requests: dispatcher.queue.interactiveCount, seconds: 0)
     }
 
     // MARK: A server
 
     private mutating func send(_ request: Int, to server: Int) {
         let details = requests[request]
-        requests[request].atServer = servers[server].work.begin(details.prompt, isStream: isStream(request), now: now)
+        requests[request].atServer = servers[server].tracker.begin(details.prompt)
         let tokens = Int(details.prompt.tokens)
         let cached = servers[server].cachePrompt(of: details.conversation, tokens: tokens)
         requests[request].cachedTokens = cached
@@ -402,9 +396,9 @@ struct IdlingWorld {
         servers[server].firstStallSeconds = 0
     }
 
-    private mutating func leave(_ server: Int, _ request: Int, usage: TrackedRequest.Usage) {
+    private mutating func leave(_ server: Int, _ request: Int) {
         servers[server].requests.remove(request)
-        requests[request].atServer.take()?.end(usage, now: now)
+        requests[request].atServer.take()?.end()
     }
 
     private mutating func step(_ server: Int) {
@@ -436,10 +430,10 @@ struct IdlingWorld {
         guard !requests[request].hasAnswerBegun else { return }
         let site = requests[request].site
         requests[request].hasAnswerBegun = true
-        requests[request].atServer?.answerBegan(now: now)
+        requests[request].atServer?.wasRead = true
         sites[site].dispatcher.onAnswer(to: requests[request].ticket, now: seconds)
         dispatch(at: site)
-        requests[request].atEntry?.answerBegan(now: now)
+        requests[request].atEntry?.wasRead = true
         report(site: site)
     }
 
@@ -457,11 +451,10 @@ struct IdlingWorld {
         case .firstToken(let request): if isStream(request) { answerBegan(to: request) }
         case .ended(let request):
             answerBegan(to: request)
-            let usage = TrackedRequest.Usage(answerTokens: requests[request].answerTokens)
-            leave(server, request, usage: usage)
+            leave(server, request)
             release(request)
             dispatch(at: servers[server].site)
-            endAttempt(of: request, usage: usage)
+            endAttempt(of: request, isAnswered: true)
             let lane = requests[request].lane
             if lane != .row {
                 heavyUsers.end(model: 0, user: users.user(of: requests[request].client), wasHeavy: lane == .heavy)

@@ -8,7 +8,7 @@ struct Rig {
     var dispatcher: Dispatcher
     var now = 1000.0
     let index = PrefixIndex(capacity: 1 << 14, secret: 1)
-    private(set) var works: [WorkTracker] = []
+    private(set) var caches: [CacheTracker] = []
     private(set) var tickets: [String: Dispatcher.Ticket] = [:]
     private var requests: [Dispatcher.Ticket: (name: String, request: DispatchRequest)] = [:]
     /// The names in the order of sending.
@@ -27,14 +27,14 @@ struct Rig {
     }
 
     mutating func addServer(_ configure: (inout ServerOffer) -> Void = { _ in }) {
-        works.append(WorkTracker())
-        offer(works.count - 1, configure)
+        caches.append(CacheTracker())
+        offer(caches.count - 1, configure)
     }
 
     mutating func offer(_ server: ServerID, _ configure: (inout ServerOffer) -> Void) {
         var offer = ServerOffer()
         configure(&offer)
-        dispatcher.offer(offer, at: server, work: works[server])
+        dispatcher.offer(offer, at: server, cache: caches[server])
         dispatch()
     }
 
@@ -78,7 +78,7 @@ struct Rig {
         guard let (name, request) = requests[ticket] else { return }
         sent.append(name)
         guard let server = server(of: name), let prompt = request.prompt else { return }
-        _ = works[server].begin(prompt, isStream: true, now: UInt64(now * 1e9))
+        _ = caches[server].begin(prompt)
     }
 
     mutating func dispatch() { for ticket in dispatcher.dispatch(now: now) { didSend(ticket) } }
@@ -110,7 +110,6 @@ struct Rig {
         var metrics = ServerMetrics(running: running, waiting: waiting, memoryShare: memory)
         metrics.memoryTokens = memory.map { _ in 100_000 }
         metrics.tokenCount = written
-        works[server].observeMemory(usedShare: memory ?? 0, tokens: metrics.memoryTokens)
         dispatcher.onPoll(metrics, of: server, now: now)
         dispatch()
     }

@@ -163,11 +163,37 @@ private struct BusyServer {
         #expect(rig.sent.last == "large")
     }
 
+    @Test func aLongStreamIsNotTakenForReadBeforeItsTime() {
+        var rig = Rig()
+        rig.poll(running: 0)
+        rig.ask("long", tokens: 80_000)
+        rig.ask("next")
+        let sent = [10.0, 1].map { seconds in
+            rig.wait(seconds)
+            rig.poll(running: 1)
+            return rig.sent.count
+        }
+        #expect(sent == [1, 2])
+    }
+
+    @Test(arguments: [(1, 32), (2, 16)]) func replicasDivideTheBulkBesideLightRequests(replicas: Int, rows: Int) {
+        var rig = Rig()
+        rig.dispatcher.replicas = replicas
+        rig.ask("chat")
+        rig.answer("chat")
+        for number in 0..<50 {
+            rig.ask("\(number)", .row, tokens: 1000)
+            rig.wait(0.1)
+            rig.answer("\(number)")
+            rig.wait(5)
+        }
+        #expect(rig.sent.count == 1 + rows)
+    }
+
     @Test func anotherClientsQueueIsMatchedOneForOne() {
         var rig = Rig()
-        var outside = OutsideLoad()
-        for _ in 0..<2 { outside.observe((running: 10, waiting: 5), ownRequests: 0) }
-        rig.dispatcher.onCheck(of: 0, isUp: true, size: 1, outside: outside)
+        let metrics = ServerMetrics(running: 10, waiting: 5)
+        for _ in 0..<2 { rig.dispatcher.onCheck(of: 0, isUp: true, size: 1, metrics, ownRequests: 0) }
         rig.poll(running: 10, waiting: 5)
         for number in 0..<20 { rig.ask("\(number)", tokens: 5000) }
         #expect(rig.sent.count == 5)

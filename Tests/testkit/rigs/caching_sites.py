@@ -72,7 +72,7 @@ class CachingSites(PooledSites):
     @contextlib.contextmanager
     def busy(self, site: str, entry: int = 0, prompts: list[str] | None = None) -> Iterator[None]:
         """Long prompts wait at the site meanwhile. They have entered at the node with the index `entry`."""
-        prompts = prompts or [text(number, 50_000) for number in range(2)]
+        prompts = prompts or [text("long", 200_000)]
         self.released.clear()
         for server in self.all_servers:
             server.held.clear()

@@ -60,8 +60,3 @@ package struct Slot: ~Copyable, Sendable {
 
     deinit { if let held { held.gate.leave(held.ticket, isAnswered: isAnswered) } }
 }
-
-extension UInt64 {
-    /// Monotonic nanoseconds on a dispatcher's clock.
-    package var dispatchSeconds: Double { Double(self) * 1e-9 }
-}

@@ -2,6 +2,7 @@ import Base
 import CLinux
 import Dispatching
 import Gossip
+import Selection
 
 extension Gate {
     /// Seconds after which a rejected request may find a slot: the time to drain the queue, clamped to 1...120, or 5 if unknown.

@@ -1,6 +1,7 @@
 import Base
 import CLinux
 import Dispatching
+import Gossip
 import Selection
 import Transport
 
@@ -9,8 +10,8 @@ extension Gate {
     /// The server of a model that has no pool.
     static let onlyServer: ServerID = 0
 
-    func offer(_ offer: ServerOffer, at server: ServerID, work: WorkTracker) {
-        update { state, _ in state.dispatcher.offer(offer, at: server, work: work) }
+    func offer(_ offer: ServerOffer, at server: ServerID, cache: CacheTracker) {
+        update { state, _ in state.dispatcher.offer(offer, at: server, cache: cache) }
     }
 
     func remove(server: ServerID) { update { state, _ in state.dispatcher.remove(server: server) } }
@@ -19,9 +20,14 @@ extension Gate {
         update { $0.dispatcher.onPoll(report, of: server, now: $1.dispatchSeconds) }
     }
 
-    func observeCheck(of server: ServerID, isUp: Bool, size: Int, outside: OutsideLoad) {
-        state.withLock { $0.dispatcher.onCheck(of: server, isUp: isUp, size: size, outside: outside) }
+    func observeCheck(of server: ServerID, isUp: Bool, size: Int, _ report: ServerMetrics?, ownRequests: Int?) {
+        state.withLock { $0.dispatcher.onCheck(of: server, isUp: isUp, size: size, report, ownRequests: ownRequests) }
     }
+
+    /// The requests that the servers have from other clients than this node.
+    package var outsideLoad: OutsideLoad { state.withLock { $0.dispatcher.outsideLoad } }
+
+    package var workReport: WorkReport? { state.withLock { $0.dispatcher.workReport } }
 
     /// Grants a wait as soon as any server may need quick polls. A later wait of the same poller replaces it.
     package func notifyOfPolls(_ waiter: OneShotWaiter, for poller: ObjectIdentifier) {
@@ -38,7 +44,7 @@ extension Gate {
 
     /// What a request would meet at the server that it would get now.
     package func outlook(for request: DispatchRequest, now: UInt64) -> Outlook? {
-        state.withLock { $0.dispatcher.outlook(for: request, now: now.dispatchSeconds, clock: now) }
+        state.withLock { $0.dispatcher.outlook(for: request, now: now.dispatchSeconds) }
     }
 
     /// The server for a request that needs no slot.

@@ -46,7 +46,7 @@ public final class Gate: Sendable {
         let isMeasured = settings.feedback == .on || settings.feedback == .whereUnknown && slots == nil
         let cap = slots ?? (isMeasured ? settings.mostSlots : settings.assumedSlots)
         var initial = GateState(cap: cap, isCapAssumed: slots == nil, isMeasured: isMeasured, rules)
-        if !hasPool, settings.paces { initial.dispatcher.offer(ServerOffer(), at: Self.onlyServer, work: load.work) }
+        if !hasPool, settings.paces { initial.dispatcher.offer(ServerOffer(), at: Self.onlyServer, cache: load.cache) }
         state = Locked(initial)
         state.withLock { report($0) }
         setLending(settings.isLending)
@@ -75,7 +75,13 @@ public final class Gate: Sendable {
         }
     }
 
-    package func setShare(_ share: ReplicaShare) { change { $0.share = share } }
+    /// - Parameter dividesSlots: false if each replica measures the slots for its own requests.
+    package func setShare(_ share: ReplicaShare, dividesSlots: Bool = true) {
+        change { state in
+            state.share = dividesSlots ? share : .whole
+            state.dispatcher.replicas = share.count
+        }
+    }
 
     /// - Parameter limit: nil if the server has none.
     func setMeasuredLimit(_ limit: Int?, size: ServerSize = .single) {
@@ -271,8 +277,7 @@ public final class Gate: Sendable {
 
     /// - Returns: whether requests still wait.
     private func tick() -> Bool {
-        update { state, now in
-            state.publishQueue(now: now)
+        update { state, _ in
             state.isTicking = state.dispatcher.isAwaited
             return state.isTicking
         }

@@ -120,15 +120,6 @@ struct GateState {
 
     // MARK: Waiting
 
-    /// Lets the choice of a site count the requests that have a slot and wait for a server. Behind a full memory, that takes as long as
-    /// running requests take to end.
-    func publishQueue(now: UInt64) {
-        let count = min(dispatcher.queue.interactiveCount, max(slots - running, 0))
-        let isMemoryFull = count > 0 && dispatcher.waitCause(now: now.dispatchSeconds) == .memory
-        let seconds = isMemoryFull ? rate.seconds(for: count, slots: slots, now: now) : nil
-        dispatcher.publishQueue(requests: count, seconds: seconds ?? 0)
-    }
-
     /// Approximate number of queued requests that would be served before this one.
     private func ahead(of request: DispatchRequest) -> Int {
         guard request.isGuest else { return dispatcher.queue.countAhead(of: request) }

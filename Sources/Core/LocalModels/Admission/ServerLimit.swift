@@ -134,23 +134,19 @@ extension InferenceServer {
 
     private func id(for model: LocalModel) -> ServerID { model.pool == nil ? Gate.onlyServer : id }
 
-    /// Applies a health check to the dispatcher and the estimates of one of its models.
+    /// Applies a health check to the dispatcher of one of its models.
     ///
     /// - Parameters:
     ///   - report: nil if the server does not report its queue.
     ///   - ownRequests: those of `report` that are this node's.
     ///   - size: more than one if it is a cluster.
     package func applyCheck(_ report: ServerMetrics?, ownRequests: Int?, size: Int, to model: LocalModel, isUp: Bool) {
-        guard let work = model.work(at: self) else { return }
-        work.observe(report.map { ($0.running, $0.waiting) }, ownRequests: ownRequests)
-        work.setServerCount(size)
-        model.gate.observeCheck(of: id(for: model), isUp: isUp, size: size, outside: work.outsideLoad)
+        model.gate.observeCheck(of: id(for: model), isUp: isUp, size: size, report, ownRequests: ownRequests)
         apply(report, to: model)
     }
 
     /// Applies any poll of its metrics.
     package func apply(_ report: ServerMetrics?, to model: LocalModel) {
-        model.work(at: self)?.observeMemory(usedShare: report?.memoryShare ?? 0, tokens: report?.memoryTokens)
         model.gate.observe(report, of: id(for: model))
     }
 

@@ -316,25 +316,6 @@ public final class LocalModel: Sendable {
         if observe(observed) { hooks?.changed() }
     }
 
-    /// The work at its servers, as far as it is tracked: see `ModelRoutes.tracksWork`.
-    public func workReport(now: UInt64) -> WorkReport? {
-        if let pool { return pool.workReport(now: now) }
-        return WorkTracker.report(on: CollectionOfOne(gate.load.work), now: now)
-    }
-
-    private var trackers: [WorkTracker] { pool?.members.map(\.work) ?? [gate.load.work] }
-
-    /// Nil if the server has left its pool.
-    package func work(at server: InferenceServer) -> WorkTracker? {
-        guard let pool else { return gate.load.work }
-        return pool.member(server)?.work
-    }
-
-    /// The requests that its servers have from other clients than this node.
-    public var outsideLoad: (running: Int, waiting: Int) {
-        trackers.map(\.outsideLoad).reduce((0, 0)) { ($0.0 + $1.running, $0.1 + $1.waiting) }
-    }
-
     /// This model's part of the node's load record.
     public var loadReport: ModelLoad {
         let snapshot = gate.snapshot
@@ -347,11 +328,7 @@ public final class LocalModel: Sendable {
         load.walltimeRemainingSeconds = variant.walltimeRemainingSeconds
         load.tokensPerSecond = gate.speed.tokensPerSecond.map { Double(Int($0 * 10)) / 10 }
         load.timeToFirstTokenSeconds = gate.speed.firstTokenSeconds.map { Double(Int($0 * 100)) / 100 }
-        // One server that has done nothing is what other nodes assume anyway.
-        load.work = workReport(now: mesh_monotonic_ns()).flatMap { work in
-            let isTelling = work.servers > 1 || trackers.contains(where: \.hasMeasuredSpeed) || work.leastTokens > 0
-            return isTelling ? work : nil
-        }
+        load.work = gate.workReport.flatMap { $0 == .idle ? nil : $0 }
         load.servers = pool?.supplier?.report
         if case .tasks(let backend) = backend { load.queueSeconds = backend.queueSeconds }
         return load

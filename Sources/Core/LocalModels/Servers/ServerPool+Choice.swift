@@ -12,7 +12,7 @@ extension ServerPool {
     package enum Pick {
         /// `hasOther`: whether the request could move on to another server. `isTest`: whether it is an ejected server that gets the request
         /// in place of the dispatcher's choice.
-        case server(InferenceServer, WorkTracker, hasOther: Bool, isTest: Bool)
+        case server(InferenceServer, CacheTracker, hasOther: Bool, isTest: Bool)
         /// The servers have changed since the dispatcher's choice.
         case askAgain
         /// Every server would end before the request.
@@ -39,7 +39,8 @@ extension ServerPool {
             if tested != nil { state.members[chosen].ejection.onTest(now: now) }
             let isTest = chosen != granted
             return .server(
-                state.members[chosen].server, state.members[chosen].work, hasOther: grant.hasOther || isTest, isTest: isTest)
+                state.members[chosen].server, state.members[chosen].cache, hasOther: grant.hasOther || isTest, isTest: isTest
+            )
         }
     }
 
@@ -85,7 +86,7 @@ extension ServerPool {
         offer.avoidedUntil = member.avoidedUntil.dispatchSeconds
         guard offer != member.offer else { return }
         member.offer = offer
-        gate.offer(offer, at: member.server.id, work: member.work)
+        gate.offer(offer, at: member.server.id, cache: member.cache)
     }
 }
 

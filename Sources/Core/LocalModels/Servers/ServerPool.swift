@@ -41,7 +41,7 @@ package final class ServerPool: Sendable {
         var lastWeights: PoolWeights.Server?
         var hasOtherWeights = false
         var awaitsOthers = false
-        let work: WorkTracker
+        let cache = CacheTracker()
         /// What the dispatcher was last told of it.
         var offer = ServerOffer(isOpen: false)
 
@@ -121,7 +121,7 @@ package final class ServerPool: Sendable {
     package func add(_ server: InferenceServer, name: String, isOpen: Bool = true) {
         state.withLock { state in
             guard state.index(of: server) == nil else { return }
-            var member = Member(name: name, server: server, isOpen: isOpen, work: WorkTracker())
+            var member = Member(name: name, server: server, isOpen: isOpen)
             publishOffer(of: &member)
             state.replaceMembers(with: state.members + [member])
         }
@@ -171,7 +171,7 @@ package final class ServerPool: Sendable {
             // It has been restarted.
             if member.state != .running, observation.state == .running {
                 member.ejection = Ejection()
-                member.work.forget()
+                member.cache.forget()
             }
             member.observation = observation
             member.reported = load
@@ -254,10 +254,6 @@ package final class ServerPool: Sendable {
     /// Whether a request has a choice of caches: of several servers, or of a server's ranks.
     package var hasSeveralCaches: Bool {
         state.withLock { $0.members.count > 1 || $0.members.first?.server.hasRanks == true }
-    }
-
-    func workReport(now: UInt64) -> WorkReport? {
-        WorkTracker.report(on: members.compactMap { $0.isTrusted ? $0.work : nil }, now: now)
     }
 
     /// The servers that take requests now.

@@ -19,18 +19,10 @@ struct CacheModel {
         var recent = Stretch()
         var older = Stretch()
         var expectedTokens = 0.0
-        /// `PrefixIndex.Entry.streak` of the longest prefix.
-        var streak = 0
-        /// The longest beginning that is common to much of the place's work, if the match goes beyond it.
-        var common = (tokens: 0.0, streak: 0)
         /// If the place has had the request's conversation or its `prompt_cache_key`: how many prompts this node has sent anywhere since.
         var promptsSinceLastTurn: UInt32?
     }
 
-    /// A streak ends when this many requests in a row begin otherwise.
-    private static let streakGap: UInt16 = 4
-    /// A prefix with a longer streak is common to much of the place's work, and belongs to no one conversation.
-    static let commonStreak = 12
     /// One block of vLLM's cache. A shorter beginning saves nothing there, and too little elsewhere to prefer a place for it.
     private static let minCachedTokens = 16.0
     /// Weight of the newest report in a hit rate.
@@ -50,7 +42,7 @@ struct CacheModel {
     private(set) var tokensRead: UInt32 = 0
     /// The life that a prefix gets now.
     private var life = UInt32.max
-    private var requests: UInt16 = 0
+    private var hasReportedHits = false
     /// The share of prefixes that were still cached, by the number of bits of their age.
     private var hitRates = InlineArray<33, Float>(repeating: 1)
 
@@ -79,18 +71,13 @@ struct CacheModel {
         guard let longest = entry(count) else { return Match() }
         let oldest = ageClass(of: longest)
         let recentCount = Self.largest(upTo: count - 1) { entry($0).map(ageClass) ?? oldest < oldest }
-        var match = Match(prefixCount: count, streak: streak(of: longest))
+        var match = Match(prefixCount: count)
         match.recent = Stretch(end: prompt.tokens(inFirst: recentCount), ageClass: entry(recentCount).map(ageClass) ?? 0)
         match.older = Stretch(start: match.recent.end, end: prompt.tokens(inFirst: count), ageClass: oldest)
         if match.older.end >= Self.minCachedTokens {
             match.expectedTokens = expectedTokens(of: match.recent) + expectedTokens(of: match.older)
         }
-        func streakOfPrefix(_ count: Int) -> Int { entry(count).map(streak) ?? 0 }
-        if match.streak <= Self.commonStreak, streakOfPrefix(1) > Self.commonStreak {
-            let commonCount = Self.largest(upTo: count - 1) { streakOfPrefix($0) > Self.commonStreak }
-            match.common = (prompt.tokens(inFirst: commonCount), streakOfPrefix(commonCount))
-        }
-        if count >= prompt.openingCount ?? .max, match.streak <= Self.commonStreak, hitRates[oldest] > 0.5 {
+        if count >= prompt.openingCount ?? .max, hitRates[oldest] > 0.5 {
             match.promptsSinceLastTurn = table.clock &- longest.usedAt
         }
         return match
@@ -99,15 +86,12 @@ struct CacheModel {
     /// Records that a prompt is sent to the place.
     mutating func insert(_ prompt: PromptPrefixes, uncachedTokens: Double) {
         tokensRead &+= UInt32(truncatingIfNeeded: Int(uncachedTokens))
-        requests &+= 1
         salt = prompt.index.table.withLock { table in
             table.beginPrompt()
             let salt = salt ?? AffinityKey.mix(UInt64(table.clock))
             for prefix in prompt.prefixes {
                 table.use(prefix.hash ^ salt) { entry in
-                    entry.streak = UInt16(clamping: streak(of: entry) + 1)
                     entry.tokensRead = tokensRead
-                    entry.requests = requests
                     entry.life = life
                 }
             }
@@ -135,15 +119,18 @@ struct CacheModel {
     func remove(_ prompt: PromptPrefixes, beyond match: Match) {
         guard let salt else { return }
         prompt.index.table.withLock { table in
-            for prefix in prompt.prefixes[match.prefixCount...] where table.find(prefix.hash ^ salt)?.streak == 1 {
-                table.remove(prefix.hash ^ salt)
-            }
+            for prefix in prompt.prefixes[match.prefixCount...] { table.remove(prefix.hash ^ salt) }
             if let key = prompt.key, match.promptsSinceLastTurn == nil { table.remove(key ^ salt) }
         }
     }
 
     /// Compares a prediction with what the server has reported.
-    mutating func learn(cachedTokens: Double, of prompt: PromptPrefixes, predicted match: Match) {
+    mutating func learn(cachedTokens reported: Int?, ofReported all: Int?, _ prompt: PromptPrefixes, predicted match: Match)
+    {
+        if let reported, reported > 0 { hasReportedHits = true }
+        // Some servers leave out a count of zero.
+        guard reported != nil || hasReportedHits, let all, all > 0 else { return }
+        let cachedTokens = prompt.tokens * min(Double(reported ?? 0) / Double(all), 1)
         let minTokens = max(Self.minLessonTokens, prompt.tokens * Self.minLessonShare)
         if match.recent.tokens >= minTokens { learn(cachedTokens: cachedTokens, about: match.recent) }
         if match.older.tokens >= minTokens { learn(cachedTokens: cachedTokens, about: match.older) }
@@ -161,10 +148,6 @@ struct CacheModel {
 
     private func ageClass(of entry: PrefixIndex.Entry) -> Int {
         UInt32.bitWidth - (tokensRead &- entry.tokensRead).leadingZeroBitCount
-    }
-
-    private func streak(of entry: PrefixIndex.Entry) -> Int {
-        requests &- entry.requests <= Self.streakGap ? Int(entry.streak) : 0
     }
 
     /// A binary search for the largest number in `0...limit` that passes a test. It assumes that 0 and all numbers up to the result pass.

@@ -9,11 +9,8 @@ public final class PrefixIndex: Sendable {
         fileprivate var check: UInt32 = 0
         /// `Table.clock` at that time.
         fileprivate(set) var usedAt: UInt32 = 0
-        /// The tokens that the place had read by then, and the requests that it had got.
+        /// The tokens that the place had read by then.
         var tokensRead: UInt32 = 0
-        var requests: UInt16 = 0
-        /// How many of the place's requests in close succession began with the prefix.
-        var streak: UInt16 = 0
         /// The age at which it expires in a contested cache.
         var life = UInt32.max
     }
@@ -76,7 +73,7 @@ public final class PrefixIndex: Sendable {
     let secret: UInt64
     let table: Locked<Table>
 
-    /// - Parameter capacity: the number of entries, a power of two. The default takes 5 MiB, and covers some 70 million tokens.
+    /// - Parameter capacity: the number of entries, a power of two. The default takes 4 MiB, and covers some 70 million tokens.
     public init(capacity: Int = 1 << 18, secret: UInt64 = .random(in: .min ... .max)) {
         precondition(capacity >= 4 && capacity.nonzeroBitCount == 1, "the capacity is a power of two")
         self.secret = secret

@@ -6,15 +6,6 @@ public final class PromptPrefixes: Sendable {
         let size: Int
     }
 
-    /// What is known of the answer's length.
-    public enum Answer: Sendable, Equatable {
-        case unknown
-        /// The mean of the same user's recent answers if there are enough, and the request's own limit if it has one.
-        case text(usualTokens: Int?, maxTokens: Int?)
-        /// The prompt is only read, as for embeddings.
-        case absent
-    }
-
     /// The index whose secret the hashes were made with.
     let index: PrefixIndex
     /// Shortest first.
@@ -25,12 +16,10 @@ public final class PromptPrefixes: Sendable {
     let key: UInt64?
     /// If the prompt continues a conversation: how many prefixes reach to the end of its first question.
     let openingCount: Int?
-    let answer: Answer
     private let size: Int
 
     /// - Parameter tokens: the prompt's estimated length, without linked files.
-    public init(_ builder: consuming Builder, tokens: Int, answer: Answer = .unknown) {
-        self.answer = answer
+    public init(_ builder: consuming Builder, tokens: Int) {
         index = builder.index
         prefixes = builder.prefixes
         key = builder.key
@@ -44,14 +33,6 @@ public final class PromptPrefixes: Sendable {
 
     /// The same in all turns of a conversation. Nil for a prompt without text.
     var openingHash: UInt64? { key ?? prefixes.prefix(openingCount ?? .max).last?.hash }
-
-    /// How many turns its conversation has had, if they were as long as the newest. 0 if it begins one.
-    ///
-    /// - Parameter cachedTokens: where the turn before ends.
-    func earlierTurns(cachedTokens: Double) -> Double {
-        guard let openingCount else { return 0 }
-        return max(cachedTokens - tokens(inFirst: openingCount), 0) / max(tokens - cachedTokens, 1)
-    }
 }
 
 extension PromptPrefixes {

@@ -34,3 +34,15 @@ public enum AffinityKey {
         return mixed ^ (mixed >> 31)
     }
 }
+
+/// SplitMix64 (Steele, Lea, Flood 2014): small, seeded, good enough to spread load.
+public struct SplitMix64: RandomNumberGenerator, Sendable {
+    /// The current state. A generator seeded with it continues the same sequence.
+    public private(set) var state: UInt64
+    public init(seed: UInt64) { state = seed }
+
+    public mutating func next() -> UInt64 {
+        state &+= 0x9e37_79b9_7f4a_7c15
+        return AffinityKey.mix(state)
+    }
+}

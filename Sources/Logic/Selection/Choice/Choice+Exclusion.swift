@@ -1,3 +1,4 @@
+import Base
 import Gossip
 
 extension Choice {
@@ -52,6 +53,16 @@ extension Choice {
         isInBackoff(load, now: now) ? .failedLately : endsTooSoon(load, needs, now: now)
     }
 
+    /// Whether a candidate is in backoff after failures. After the backoff, one request at a time tests whether it has recovered.
+    func isInBackoff(_ load: LiveLoad.Sample, now: UInt64) -> Bool {
+        guard load.failed != 0 else { return false }
+        let backoff = Backoff(first: Rules.Avoidance.firstBackoff, limit: Rules.Avoidance.maxBackoff)
+        if now &- load.failed < backoff.pause(afterFailures: load.failures) || load.failed > now {
+            return load.failed <= now
+        }
+        return load.failures > 1 && load.tried > load.failed && now &- load.tried < Rules.Avoidance.firstBackoff
+    }
+
     func isSkipped(_ load: LiveLoad.Sample, _ needs: RequestNeeds, now: UInt64) -> Bool {
         isInBackoff(load, now: now) || isEndingTooSoon(load, needs, now: now)
     }
@@ -66,20 +77,21 @@ extension Choice {
         guard load.walltimeEnds != 0 else { return nil }
         let left = secondsLeft(load, now: now)
         let needed = estimatedSeconds(load, needs, answerTokens: Double(needs.answerTokens))
-        return left < needed + settings.walltimeMarginSeconds ? .endsTooSoon(leftSeconds: left, neededSeconds: needed) : nil
+        return left < needed + Rules.Avoidance.walltimeMarginSeconds
+            ? .endsTooSoon(leftSeconds: left, neededSeconds: needed) : nil
     }
 
     /// The time that a job must have left to take a request.
     public func secondsToFinish(_ needs: RequestNeeds, at load: LiveLoad.Sample) -> Double {
-        estimatedSeconds(load, needs, answerTokens: Double(needs.answerTokens)) + settings.walltimeMarginSeconds
+        estimatedSeconds(load, needs, answerTokens: Double(needs.answerTokens)) + Rules.Avoidance.walltimeMarginSeconds
     }
 
     /// Whether the job outlasts a typical response. Most responses are far shorter than their limit, so such a job is better than a queue when
     /// all other candidates are full.
     func outlastsTypicalResponse(_ load: LiveLoad.Sample, _ needs: RequestNeeds, now: UInt64) -> Bool {
-        guard let share = settings.usualAnswerShare else { return false }
-        let needed = estimatedSeconds(load, needs, answerTokens: Double(needs.answerTokens) * share)
-        return secondsLeft(load, now: now) >= needed + settings.walltimeMarginSeconds
+        let needed = estimatedSeconds(
+            load, needs, answerTokens: Double(needs.answerTokens) * Rules.Avoidance.usualAnswerShare)
+        return secondsLeft(load, now: now) >= needed + Rules.Avoidance.walltimeMarginSeconds
     }
 
     private func secondsLeft(_ load: LiveLoad.Sample, now: UInt64) -> Double {
@@ -87,8 +99,7 @@ extension Choice {
     }
 
     private func estimatedSeconds(_ load: LiveLoad.Sample, _ needs: RequestNeeds, answerTokens: Double) -> Double {
-        let speed = load.tokensPerSecond > 0 ? load.tokensPerSecond : settings.answerTokensPerSecond
-        return Double(needs.promptTokens) / settings.promptTokensPerSecond + answerTokens / speed
+        Double(needs.promptTokens) / Rules.nominalSpeed + answerTokens / load.writingSpeed
     }
 
     /// The block by this node's operator that applies to the candidate, if any.

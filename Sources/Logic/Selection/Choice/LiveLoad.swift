@@ -1,4 +1,5 @@
 import Base
+import Gossip
 import Synchronization
 
 /// The latest known load of one model at one node: the gossiped load, later reports from its responses, and this node's own in-flight requests
@@ -9,10 +10,13 @@ public final class LiveLoad: Sendable {
     private let waitingCount = Atomic<Int>(0)
     private let reportReceivedAt = Atomic<UInt64>(0)
     private let sentSinceReport = Atomic<Int>(0)
+    /// This node's requests there. No report can make the node forget them.
+    private let ownCount = Atomic<Int>(0)
+    /// The last report on its prompts, when that came, and the new tokens that this node has sent since.
+    private let work = Locked((report: WorkReport.idle, at: UInt64(0), sentTokens: 0.0))
     private let failedNanoseconds = Atomic<UInt64>(0)
     private let failureCount = Atomic<Int>(0)
     private let triedNanoseconds = Atomic<UInt64>(0)
-    private let recoveredNanoseconds = Atomic<UInt64>(0)
     private let answeredNanoseconds = Atomic<UInt64>(0)
     private let nextProbeNanoseconds = Atomic<UInt64>(0)
     private let contradictions = Atomic<Int>(0)
@@ -20,28 +24,19 @@ public final class LiveLoad: Sendable {
     private let tokensPerSecondBits = Atomic<UInt64>(0)
     /// Seconds, as the bits of a double.
     private let roundTripBits = Atomic<UInt64>(0)
-    /// Moving mean and mean square of the free slots over the last minutes, as the bits of doubles.
-    private let meanFreeBits = Atomic<UInt64>(0)
-    private let meanSquareBits = Atomic<UInt64>(0)
-    static let averagingNanoseconds = 60e9
 
     /// The time to first byte of streamed responses there.
     public let firstByte: FirstByteTime
 
-    /// The work there. For a local model with a pool, each server has a tracker of its own instead.
-    public let work = WorkTracker()
+    /// For a local model with a pool, each server has a tracker of its own instead.
+    public let cache = CacheTracker()
     public let trackRecord = Locked(TrackRecord())
 
     public init() { firstByte = FirstByteTime() }
 
     /// Applies a report made at `now` (monotonic nanoseconds). A report older than the current one is ignored.
     public func update(slots: Int, running: Int, waiting: Int, now: UInt64) {
-        let before = reportReceivedAt.load(ordering: .relaxed)
-        guard now >= before else { return }
-        shiftMeans(by: Double(Self.clamped(slots) - slotCount.load(ordering: .relaxed)))
-        learn(
-            free: Double(Self.clamped(slots) - Self.clamped(running) - Self.clamped(waiting)), since: before,
-            now: now)
+        guard now >= reportReceivedAt.load(ordering: .relaxed) else { return }
         slotCount.store(Self.clamped(slots), ordering: .relaxed)
         runningCount.store(Self.clamped(running), ordering: .relaxed)
         waitingCount.store(Self.clamped(waiting), ordering: .relaxed)
@@ -49,23 +44,24 @@ public final class LiveLoad: Sendable {
         sentSinceReport.store(0, ordering: .relaxed)
     }
 
-    /// A change in the number of slots changes the free ones at once. Otherwise a pool that has grown would seem busy for a minute.
-    private func shiftMeans(by added: Double) {
-        guard added != 0 else { return }
-        let mean = Double(bitPattern: meanFreeBits.load(ordering: .relaxed))
-        let square = Double(bitPattern: meanSquareBits.load(ordering: .relaxed))
-        meanFreeBits.store((mean + added).bitPattern, ordering: .relaxed)
-        meanSquareBits.store((square + 2 * mean * added + added * added).bitPattern, ordering: .relaxed)
-    }
+    package func update(_ report: WorkReport, now: UInt64) { work.withLock { $0 = (report, now, 0) } }
 
-    /// Updates the moving means, weighted by the time since the last report.
-    private func learn(free: Double, since before: UInt64, now: UInt64) {
-        let elapsed = Double(now - before)
-        let weight = before == 0 ? 1 : elapsed / (elapsed + Self.averagingNanoseconds)
-        let mean = Double(bitPattern: meanFreeBits.load(ordering: .relaxed))
-        let square = Double(bitPattern: meanSquareBits.load(ordering: .relaxed))
-        meanFreeBits.store((mean + (free - mean) * weight).bitPattern, ordering: .relaxed)
-        meanSquareBits.store((square + (free * free - square) * weight).bitPattern, ordering: .relaxed)
+    /// Records that this node has sent a prompt there.
+    package func addPrompt(newTokens: Double) { work.withLock { $0.sentTokens += newTokens } }
+
+    /// What a prompt would meet there, by the reports and by what this node has sent since.
+    func outlook(for prompt: PromptPrefixes, at load: Sample, now: UInt64) -> Outlook {
+        let (report, reportedAt, sentTokens) = work.withLock { $0 }
+        let servers = Double(report.servers)
+        var outlook = cache.outlook(for: prompt)
+        outlook.readingSpeed = report.readingSpeed
+        outlook.crowd = Double(max(load.taken, ownCount.load(ordering: .relaxed))) / servers
+        // It gets the least busy server, unless it pays to wait for one that has it cached.
+        let meanTokens = (report.leastTokens + report.otherTokens * (servers - 1)) / servers
+        let reportedTokens = min(meanTokens, report.leastTokens + outlook.cachedTokens)
+        let readTokens = (now - min(reportedAt, now)).dispatchSeconds * outlook.boundedSpeed
+        outlook.unreadTokens = max(reportedTokens - readTokens, 0) + sentTokens / servers
+        return outlook
     }
 
     /// Converts untrusted seconds from a peer, which may be any value including NaN.
@@ -91,12 +87,15 @@ public final class LiveLoad: Sendable {
     public func recordStart(now: UInt64 = 0) {
         if failureCount.load(ordering: .relaxed) > 0 { triedNanoseconds.store(now, ordering: .relaxed) }
         sentSinceReport.add(1, ordering: .relaxed)
+        ownCount.add(1, ordering: .relaxed)
     }
 
     /// Records that a request has ended.
     ///
     /// - Parameter reported: whether its response carried a load report, which counted it as running. Otherwise it was counted as sent.
     public func ended(reported: Bool) {
+        Self.decrement(ownCount)
+        if ownCount.load(ordering: .relaxed) == 0 { work.withLock { $0.sentTokens = 0 } }
         if reported { Self.decrement(runningCount) } else { Self.decrement(sentSinceReport) }
     }
 
@@ -136,8 +135,7 @@ public final class LiveLoad: Sendable {
     public func succeeded(now: UInt64) {
         answeredNanoseconds.store(now, ordering: .relaxed)
         contradictions.store(0, ordering: .relaxed)
-        // A single failure does not trigger slow start.
-        if failureCount.exchange(0, ordering: .relaxed) > 1 { recoveredNanoseconds.store(now, ordering: .relaxed) }
+        failureCount.store(0, ordering: .relaxed)
         failedNanoseconds.store(0, ordering: .relaxed)
     }
 
@@ -199,10 +197,7 @@ public final class LiveLoad: Sendable {
             waiting: waitingCount.load(ordering: .relaxed), sentSince: sentSinceReport.load(ordering: .relaxed),
             heard: reportReceivedAt.load(ordering: .relaxed), failed: failedNanoseconds.load(ordering: .relaxed),
             roundTripSeconds: Double(bitPattern: roundTripBits.load(ordering: .relaxed)),
-            meanFree: Double(bitPattern: meanFreeBits.load(ordering: .relaxed)),
-            meanSquare: Double(bitPattern: meanSquareBits.load(ordering: .relaxed)),
             failures: failureCount.load(ordering: .relaxed), tried: triedNanoseconds.load(ordering: .relaxed),
-            recovered: recoveredNanoseconds.load(ordering: .relaxed),
             walltimeEnds: walltimeEndNanoseconds.load(ordering: .relaxed),
             tokensPerSecond: Double(bitPattern: tokensPerSecondBits.load(ordering: .relaxed)), lateSeconds: late.seconds,
             lateAt: late.at)
@@ -221,15 +216,10 @@ public final class LiveLoad: Sendable {
         public var failed: UInt64
         /// The round-trip time, or 0 if it was not measured.
         public var roundTripSeconds: Double
-        /// Mean and mean square of the free slots over the last minutes.
-        public var meanFree: Double
-        public var meanSquare: Double
         /// Number of consecutive failures.
         public var failures: Int
         /// When a request was last sent despite failures, in monotonic nanoseconds.
         public var tried: UInt64
-        /// Time of the success that ended a series of failures, in monotonic nanoseconds, or 0.
-        public var recovered: UInt64
         /// End of the job in monotonic nanoseconds, or 0 if unknown.
         public var walltimeEnds: UInt64
         /// Generation speed of one response, or 0 if unknown.
@@ -238,14 +228,13 @@ public final class LiveLoad: Sendable {
         public var lateSeconds: Double
         /// When `lateSeconds` was measured, in monotonic nanoseconds, or 0 if never.
         public var lateAt: UInt64
-        /// The estimate for one request. Nil if that has no prompt to compare, and in receipts of older versions. Slots then stand in.
-        public var work: WorkEstimate?
-        public var freeVariance: Double { meanSquare - meanFree * meanFree }
+        /// What one request would meet there. Nil if that has no prompt to compare, and in receipts of older versions.
+        public var outlook: Outlook?
 
         public init(
             slots: Int, running: Int, waiting: Int, sentSince: Int = 0, heard: UInt64 = 0, failed: UInt64 = 0,
-            roundTripSeconds: Double = 0, meanFree: Double = 0, meanSquare: Double = 0, failures: Int = 0, tried: UInt64 = 0,
-            recovered: UInt64 = 0, walltimeEnds: UInt64 = 0, tokensPerSecond: Double = 0, lateSeconds: Double = 0,
+            roundTripSeconds: Double = 0, failures: Int = 0, tried: UInt64 = 0,
+            walltimeEnds: UInt64 = 0, tokensPerSecond: Double = 0, lateSeconds: Double = 0,
             lateAt: UInt64 = 0
         ) {
             self.slots = slots
@@ -255,19 +244,19 @@ public final class LiveLoad: Sendable {
             self.heard = heard
             self.failed = failed
             self.roundTripSeconds = roundTripSeconds
-            self.meanFree = meanFree
-            self.meanSquare = meanSquare
             self.failures = failures
             self.tried = tried
-            self.recovered = recovered
             self.walltimeEnds = walltimeEnds
             self.tokensPerSecond = tokensPerSecond
             self.lateSeconds = lateSeconds
             self.lateAt = lateAt
         }
 
-        /// Estimated free slots. A negative value is the length of the queue.
-        public var free: Int { slots - running - waiting - sentSince }
+        /// The requests that run or wait there, or are on their way.
+        var taken: Int { running + waiting + sentSince }
+
+        /// A negative value is the length of the queue.
+        public var free: Int { slots - taken }
     }
 }
 

@@ -18,7 +18,7 @@ public enum QueueMove {
     }
 
     /// Whether a request has waited longer than it takes to read its prompt, which the other site has not cached.
-    public static func isDue(_ needs: RequestNeeds, waitedSeconds: Double, settings: Choice.Settings) -> Bool {
-        waitedSeconds >= max(minWaitSeconds, Double(needs.promptTokens) / settings.promptTokensPerSecond)
+    public static func isDue(_ needs: RequestNeeds, waitedSeconds: Double) -> Bool {
+        waitedSeconds >= max(minWaitSeconds, Double(needs.promptTokens) / Rules.nominalSpeed)
     }
 }

@@ -1,56 +1,78 @@
 import Gossip
 
-/// The working set of one selection: the eligible candidates and their current estimates. It lives on the stack.
+/// The candidates of one selection, as bit masks. It must not outlive the load samples.
 public struct Shortlist {
     /// The limit that lets a candidate mask fit in one word.
     public static let maxCandidates = 64
 
-    /// Bit mask of the eligible candidates.
-    let all: UInt64
-    /// The eligible candidates in our own federation.
-    let own: UInt64
-    /// Candidates in our own federation that are not in `all` because their jobs outlast a typical response but not the longest. Used when `all`
-    /// are full.
-    let endingSoon: UInt64
-    let home: Int?
-    private let choice: Choice
-    private let loads: UnsafeBufferPointer<LiveLoad.Sample>
-    private let now: UInt64
-    /// One estimate per candidate in `all`. The entries of other candidates must not be read.
-    private let estimates: UnsafeMutableBufferPointer<CandidateEstimate>
-    /// Bit mask of the candidates whose estimate is computed. Most are ruled out by their round trip alone.
-    private var computed: UInt64 = 0
+    let candidates: [Candidate]
+    let loads: UnsafeBufferPointer<LiveLoad.Sample>
+    let needs: RequestNeeds
+    let now: UInt64
+    /// The eligible candidates, without those to avoid unless there are no others.
+    private(set) var all: UInt64 = 0
+    /// Those of them that belong to our own federation.
+    private(set) var own: UInt64 = 0
+    /// Candidates in our own federation that are not in `all` because their jobs outlast a typical response but not the longest.
+    private(set) var endingSoon: UInt64 = 0
+    /// The candidates of any of these masks that are believed to have a free slot.
+    private(set) var withRoom: UInt64 = 0
+    private(set) var home: Int?
+    /// The candidate for the request's `prompt_cache_key`, and whether the key is known to have run there.
+    private(set) var keyed: (index: Int, isKnown: Bool)?
 
-    fileprivate init(
-        all: UInt64, own: UInt64, endingSoon: UInt64, home: Int?, _ choice: Choice,
-        _ loads: UnsafeBufferPointer<LiveLoad.Sample>, now: UInt64,
-        _ estimates: UnsafeMutableBufferPointer<CandidateEstimate>
+    /// Nil if no candidate is eligible.
+    init?(
+        _ candidates: [Candidate], _ loads: UnsafeBufferPointer<LiveLoad.Sample>, for needs: RequestNeeds, tried: UInt64,
+        _ choice: Choice, now: UInt64
     ) {
-        self.all = all
-        self.own = own
-        self.endingSoon = endingSoon
-        self.home = home
-        self.choice = choice
+        self.candidates = candidates
         self.loads = loads
+        self.needs = needs
         self.now = now
-        self.estimates = estimates
+        var eligible: UInt64 = 0
+        var notInBackoff: UInt64 = 0
+        var longEnough: UInt64 = 0
+        var filter = EligibilityFilter(needs)
+        for index in candidates.indices where tried & (1 << UInt64(index)) == 0 {
+            guard candidates.withUnretained(index, { filter.admits($0, needs, choice) }) else { continue }
+            let bit: UInt64 = 1 << UInt64(index)
+            eligible |= bit
+            if !choice.isInBackoff(loads[index], now: now) { notInBackoff |= bit }
+            if !choice.isEndingTooSoon(loads[index], needs, now: now) {
+                longEnough |= bit
+            } else if choice.outlastsTypicalResponse(loads[index], needs, now: now) {
+                endingSoon |= bit
+            }
+            if loads[index].hasRoom(now: now) { withRoom |= bit }
+            if candidates.withUnretained(index, { $0.isOwn }) { own |= bit }
+        }
+        guard eligible != 0 else { return nil }
+        // Prefer a job that may end too soon to a candidate that just failed, and that to nothing.
+        all = notInBackoff != 0 ? notInBackoff : eligible
+        if notInBackoff & longEnough != 0 { all &= longEnough }
+        endingSoon &= notInBackoff & own & ~all
+        own &= all
+        home = candidates.indices.first { all & (1 << UInt64($0)) != 0 && candidates.isLocal($0) }
+        if needs.affinity != 0, needs.policy == .best || needs.policy == .latency { keyed = candidateForKey() }
     }
 
-    var count: Int { all.nonzeroBitCount }
+    func hasRoom(_ index: Int) -> Bool { withRoom & (1 << UInt64(index)) != 0 }
 
-    func load(_ index: Int) -> LiveLoad.Sample { loads[index] }
-    /// The candidate's node tag, for affinity.
-    func tag(_ index: Int) -> UInt32 { estimates[index].tag }
-    /// The candidate's round-trip time, in seconds.
-    func roundTrip(_ index: Int) -> Double { estimates[index].roundTrip }
-
-    mutating func estimate(_ index: Int) -> CandidateEstimate {
-        let bit: UInt64 = 1 << UInt64(index)
-        if computed & bit == 0 {
-            computed |= bit
-            choice.fillEstimate(of: loads[index], now: now, &estimates[index])
+    /// The candidate that served the key before. If that is unknown and home is full, all nodes guess the same one (rendezvous hashing: Thaler
+    /// and Ravishankar, 1998).
+    private func candidateForKey() -> (index: Int, isKnown: Bool)? {
+        var best: (index: Int, weight: UInt64)?
+        Self.forEach(in: all & withRoom) { index in
+            let tag = candidates[index].tag
+            let hash = AffinityKey.mix(needs.affinity ^ UInt64(tag) &* 0x9e37_79b9_7f4a_7c15)
+            let weight = tag == needs.servedBy ? UInt64.max : hash >> 1
+            if weight >= best?.weight ?? 0 { best = (index, weight) }
         }
-        return estimates[index]
+        guard let best else { return nil }
+        if best.weight == .max { return (best.index, true) }
+        let staysHome = needs.policy == .best && home.map(hasRoom) == true
+        return staysHome ? nil : (best.index, false)
     }
 
     /// Calls `body` with the index of each candidate in a bit mask.
@@ -61,88 +83,6 @@ public struct Shortlist {
             body(rest.trailingZeroBitCount)
             rest &= rest - 1
         }
-    }
-}
-
-/// The estimates for one candidate, computed once per selection.
-struct CandidateEstimate {
-    var tag: UInt32
-    /// The time for the request's way there and the first byte's way back, in seconds.
-    var roundTrip: Double
-    /// Probability of a free slot.
-    var chance = 0.0
-    var expectedFree = 0.0
-    var slots = 0
-    var hasLoadReport = false
-    /// Seconds by which its time to first byte exceeds the normal value.
-    var late = 0.0
-    /// The part of its usual traffic that slow start allows.
-    var share = 1.0
-    /// Generation speed of one response, or 0 if unknown.
-    var tokensPerSecond = 0.0
-    /// `WorkEstimate.costSeconds`, and how long a request holds a slot. Both are 0 without that estimate.
-    var workSeconds = 0.0
-    var serviceSeconds = 0.0
-    /// The prompt work that other nodes may have sent there since its report.
-    var unseenSeconds = 0.0
-
-    /// The share of its slots that are believed to be taken.
-    var occupancy: Double { min(max(1 - expectedFree / Double(max(slots, 1)), 0), 1) }
-}
-
-extension Choice {
-    /// The eligible candidates for a request, or nil if there are none.
-    func shortlist(
-        _ candidates: [Candidate], _ loads: UnsafeBufferPointer<LiveLoad.Sample>, _ needs: RequestNeeds, tried: UInt64,
-        _ estimates: UnsafeMutableBufferPointer<CandidateEstimate>, now: UInt64
-    ) -> Shortlist? {
-        var eligible: UInt64 = 0
-        var notInBackoff: UInt64 = 0
-        var longEnough: UInt64 = 0
-        var endingSoon: UInt64 = 0
-        var own: UInt64 = 0
-        var home: Int?
-        var filter = EligibilityFilter(needs)
-        for index in candidates.indices where tried & (1 << UInt64(index)) == 0 {
-            candidates.withUnretained(index) { candidate in
-                guard filter.admits(candidate, needs, self) else { return }
-                let bit: UInt64 = 1 << UInt64(index)
-                eligible |= bit
-                if !isInBackoff(loads[index], now: now) { notInBackoff |= bit }
-                if !isEndingTooSoon(loads[index], needs, now: now) {
-                    longEnough |= bit
-                } else if outlastsTypicalResponse(loads[index], needs, now: now) {
-                    endingSoon |= bit
-                }
-                if candidate.isOwn { own |= bit }
-                if candidate.isLocal, home == nil { home = index }
-                let trips = needs.roundTrips(to: candidate)
-                estimates.initializeElement(
-                    at: index, to: CandidateEstimate(tag: candidate.tag, roundTrip: trips * roundTrip(loads[index])))
-            }
-        }
-        guard eligible != 0 else { return nil }
-        // Prefer a job that may end too soon to a candidate that just failed, and that to nothing.
-        let all = notInBackoff & longEnough != 0 ? notInBackoff & longEnough : notInBackoff != 0 ? notInBackoff : eligible
-        if let index = home, all & (1 << UInt64(index)) == 0 { home = nil }
-        return Shortlist(
-            all: all, own: own & all, endingSoon: endingSoon & notInBackoff & own & ~all, home: home, self, loads, now: now,
-            estimates)
-    }
-
-    func fillEstimate(of load: LiveLoad.Sample, now: UInt64, _ estimate: inout CandidateEstimate) {
-        let reportWeight = reportWeight(load, now: now)
-        estimate.chance = chance(load, reportWeight, now: now)
-        estimate.expectedFree = expectedFree(load, reportWeight)
-        estimate.slots = load.slots
-        estimate.tokensPerSecond = load.tokensPerSecond
-        estimate.hasLoadReport = load.heard > 0
-        estimate.late = excessLatency(load, now: now)
-        applySlowStart(of: load, now: now, to: &estimate)
-        guard let work = load.work else { return }
-        estimate.workSeconds = work.costSeconds
-        estimate.serviceSeconds = work.serviceSeconds
-        estimate.unseenSeconds = work.readingSeconds * (1 - reportWeight)
     }
 }
 

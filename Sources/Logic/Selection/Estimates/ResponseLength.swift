@@ -25,9 +25,6 @@ struct ResponseLength: Sendable, Equatable {
 
     /// A token count that nearly all responses stay below: the mean plus three mean deviations; nil if there are too few samples.
     var upperEstimate: Int? { count < Self.minSamples ? nil : Int((mean + 3 * deviation).rounded(.up)) }
-
-    /// Nil if there are too few samples.
-    var meanTokens: Int? { count < Self.minSamples ? nil : Int(mean) }
 }
 
 /// Response lengths of all users: a fixed-size table shared by all workers, in which newer entries replace older ones.
@@ -56,15 +53,10 @@ public final class ResponseLengthTable: Sendable {
     private static let seed = UInt64.random(in: .min ... .max)
 
     /// A token count that nearly all responses for this key stay below; nil if there are too few samples.
-    public func upperEstimate(of key: UInt64) -> Int? { length(of: key)?.upperEstimate }
-
-    /// The mean length of the recent responses for this key; nil if there are too few samples.
-    public func meanTokens(of key: UInt64) -> Int? { length(of: key)?.meanTokens }
-
-    private func length(of key: UInt64) -> ResponseLength? {
+    public func upperEstimate(of key: UInt64) -> Int? {
         cells.withLock { cells in
             let cell = cells[Int(key >> 1 & mask)]
-            return cell.key == key ? cell.length : nil
+            return cell.key == key ? cell.length.upperEstimate : nil
         }
     }
 

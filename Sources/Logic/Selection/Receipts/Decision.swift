@@ -2,11 +2,11 @@ import Gossip
 
 /// All route selections for one request, with every input needed to reproduce them.
 ///
-/// When selection gains an input, add it to `Request`, `Place`, `LiveLoad.Sample` or `Choice.Settings`. If older receipts, which lack it,
-/// would then replay differently, raise `version`.
+/// When selection gains an input, add it to `Request`, `Place` or `LiveLoad.Sample`. If older receipts would then replay differently, as
+/// after a change to `Rules`, raise `version`.
 public struct Decision: Sendable, Equatable, Codable {
     /// The format version. Data of another version may mean something else.
-    public static let currentVersion = 3
+    public static let currentVersion = 4
 
     /// The identity of a candidate. The results of the hard constraints are in each step.
     public struct Place: Sendable, Equatable, Codable {
@@ -68,11 +68,11 @@ public struct Decision: Sendable, Equatable, Codable {
         public var bodyBytes: Int?
         /// Nil means false.
         public var followsCaches: Bool?
+        public var isHeavy: Bool?
     }
 
     public var version: Int
     public var request: Request
-    public var settings: Choice.Settings
     public var limits: AttemptPlan.Limits
     public var places: [Place]
     public var steps: [Step]
@@ -83,7 +83,8 @@ extension Decision.Request {
         self.init(
             sites: needs.sites, policy: needs.policy, order: needs.order, promptTokens: needs.promptTokens,
             answerTokens: needs.answerTokens, affinity: needs.affinity, servedBy: needs.servedBy,
-            bodyBytes: needs.roundTrips > 1 ? needs.bodyBytes : nil, followsCaches: needs.followsCaches ? true : nil)
+            bodyBytes: needs.roundTrips > 1 ? needs.bodyBytes : nil, followsCaches: needs.followsCaches ? true : nil,
+            isHeavy: needs.isHeavy ? true : nil)
     }
 
     /// The needs for replaying the selection.
@@ -97,6 +98,7 @@ extension Decision.Request {
         needs.servedBy = servedBy
         needs.bodyBytes = bodyBytes ?? 0
         needs.followsCaches = followsCaches ?? false
+        needs.isHeavy = isHeavy ?? false
         return needs
     }
 }
@@ -104,7 +106,7 @@ extension Decision.Request {
 extension Decision {
     /// Whether a node could have written this decision. Input from elsewhere is untrusted.
     public var isInRange: Bool {
-        guard version == Self.currentVersion, steps.count <= ReceiptTrail.maxMarks, settings.isInRange else { return false }
+        guard version == Self.currentVersion, steps.count <= ReceiptTrail.maxMarks else { return false }
         return steps.indices.allSatisfy { steps[$0].isInRange(places: among($0).count) }
     }
 
@@ -116,7 +118,7 @@ extension Decision {
     /// - Returns: the pick of each step, or nil if nothing was left to try. Empty if the decision is invalid.
     public func replay() -> [AttemptPlan.Step?] {
         guard isInRange else { return [] }
-        let choice = Choice(settings: settings)
+        let choice = Choice()
         var attemptPlan = AttemptPlan(limits: limits)
         var picks: [AttemptPlan.Step?] = []
         for (number, step) in steps.enumerated() {
@@ -146,16 +148,14 @@ extension Decision {
 
     /// Each candidate's probability of a free slot at a step, or nil if it was excluded.
     public func scores(_ step: Step) -> [Double?] {
-        let choice = Choice(settings: settings)
-        return step.loads.map { $0.map { choice.chance($0, now: step.now) } }
+        step.loads.map { $0?.score(now: step.now) }
     }
 
     /// Each candidate's expected wait at a step, or nil if it was excluded.
     public func waits(_ number: Int) -> [ExpectedWait?] {
-        let choice = Choice(settings: settings)
         let step = steps[number]
         return zip(candidates(step, among(number)), step.loads).map { candidate, load in
-            load.map { choice.expectedWait(at: candidate, $0, for: (step.request ?? request).needs, now: step.now) }
+            load.map { ExpectedWait(at: candidate, $0, for: (step.request ?? request).needs, now: step.now) }
         }
     }
 
@@ -182,21 +182,7 @@ extension LiveLoad.Sample {
     /// Whether the values are in range, so that no sum overflows and no derived value is NaN.
     fileprivate var isInRange: Bool {
         [slots, running, waiting, sentSince, failures].allSatisfy { $0.magnitude < 1 << 40 }
-            && [roundTripSeconds, meanFree, meanSquare, tokensPerSecond, lateSeconds].allSatisfy { $0.magnitude < 1e15 }
-            && work?.isInRange ?? true
-    }
-}
-
-extension Choice.Settings {
-    fileprivate var isInRange: Bool {
-        loadHalfLife > 0 && firstByteHalfLife > 0
-            && [promptTokensPerSecond, answerTokensPerSecond].allSatisfy { $0 > 0 && $0 < 1e12 }
-            && [
-                meanServiceSeconds, refusalSeconds, unknownRoundTripSeconds, leastChance, walltimeMarginSeconds,
-                usualFirstByteSeconds, usualAnswerShare ?? 0, lastSlotSeconds ?? 0, meanAnswerTokens ?? 0,
-                maxSlowStartSeconds ?? 0,
-            ].allSatisfy {
-                $0 >= 0 && $0 < 1e12
-            }
+            && [roundTripSeconds, tokensPerSecond, lateSeconds].allSatisfy { $0.magnitude < 1e15 }
+            && outlook?.isInRange ?? true
     }
 }

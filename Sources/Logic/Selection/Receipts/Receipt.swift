@@ -91,14 +91,14 @@ extension Receipt {
 extension Receipt.Seen {
     /// - Parameter excluded: why the candidate is excluded, or nil if it is not.
     init(
-        _ candidate: Candidate, _ load: LiveLoad.Sample, _ choice: Choice, for needs: RequestNeeds, excluded: Exclusion?,
+        _ candidate: Candidate, _ load: LiveLoad.Sample, for needs: RequestNeeds, excluded: Exclusion?,
         now: UInt64
     ) {
-        let wait = excluded == nil ? choice.expectedWait(at: candidate, load, for: needs, now: now) : nil
+        let wait = excluded == nil ? ExpectedWait(at: candidate, load, for: needs, now: now) : nil
         self.init(
             site: candidate.node.siteName, node: candidate.node.node, isLocal: candidate.isLocal, state: candidate.state,
             slots: load.slots, running: load.running, waiting: load.waiting, sentSince: load.sentSince, free: load.free,
-            score: excluded == nil ? Self.rounded(choice.chance(load, now: now)) : nil,
+            score: excluded == nil ? load.score(now: now) : nil,
             ageSeconds: load.ageSeconds(now: now).map(Self.rounded),
             roundTripSeconds: candidate.isLocal || load.roundTripSeconds <= 0 ? nil : Self.rounded(load.roundTripSeconds),
             failedSecondsAgo: load.failed == 0 ? nil : Self.rounded(Double(now - min(now, load.failed)) / 1e9),

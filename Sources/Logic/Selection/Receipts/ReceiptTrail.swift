@@ -173,10 +173,10 @@ public struct ReceiptTrail: Sendable {
     /// Other workers' requests change the loads at any moment. The selection sees only the recorded samples, so that a replay gives the same
     /// result.
     ///
-    /// - Parameter pool: the prompt's outlook at the local model, if that has a pool.
+    /// - Parameter home: what the prompt would meet at the local model, as its dispatcher counts it.
     package mutating func next(
         _ attemptPlan: inout AttemptPlan, _ choice: Choice, for needs: RequestNeeds, prompt: PromptPrefixes? = nil,
-        pool: Outlook? = nil, now: UInt64, random: inout SplitMix64
+        home: Outlook? = nil, now: UInt64, random: inout SplitMix64
     ) -> AttemptPlan.Step? {
         let before = random.state
         let listIndex = laterCandidates.count
@@ -186,7 +186,7 @@ public struct ReceiptTrail: Sendable {
         let first = samples.count
         candidates.appendLoads(to: &samples)
         var needs = needs
-        if let prompt { choice.estimateWork(of: prompt, at: candidates, pool: pool, for: &needs, &samples, now: now) }
+        if let prompt { choice.addOutlooks(of: prompt, at: candidates, home: home, for: &needs, &samples, now: now) }
         let picked = attemptPlan.next(
             choice, candidates, samples.span.extracting(first..<samples.count), for: needs, now: now, random: &random)
         if isRecorded {
@@ -201,11 +201,11 @@ public struct ReceiptTrail: Sendable {
     }
 
     /// What the latest selection expects of its pick. Nil if it had no prompt to compare.
-    package func expectation(_ choice: Choice) -> (work: WorkEstimate, wait: ExpectedWait)? {
+    package func expectation() -> (outlook: Outlook, wait: ExpectedWait)? {
         guard marks.count < Self.maxMarks, let mark = marks.last, let index = mark.picked?.index else { return nil }
         let load = samples[mark.firstSample + index]
         let candidate = candidateList(mark.listIndex)[index]
-        return load.work.map { ($0, choice.expectedWait(at: candidate, load, for: mark.needs, now: mark.now)) }
+        return load.outlook.map { ($0, ExpectedWait(at: candidate, load, for: mark.needs, now: mark.now)) }
     }
 
     /// Records the outcome of the latest attempt.
@@ -261,7 +261,7 @@ extension ReceiptTrail {
             return candidates.map { candidate in
                 let load = candidate.load.sample()
                 let rule = choice.exclusion(of: candidate, for: needs)
-                return Receipt.Seen(candidate, load, choice, for: needs, excluded: rule, now: startedAt)
+                return Receipt.Seen(candidate, load, for: needs, excluded: rule, now: startedAt)
             }
         }
         let rules = rules(0, choice)
@@ -269,7 +269,7 @@ extension ReceiptTrail {
         let candidates = candidateList(mark.listIndex)
         return candidates.indices.map { index in
             Receipt.Seen(
-                candidates[index], samples[mark.firstSample + index], choice, for: mark.needs,
+                candidates[index], samples[mark.firstSample + index], for: mark.needs,
                 excluded: rules[index] ?? skipReasons[index],
                 now: mark.now)
         }
@@ -294,7 +294,7 @@ extension ReceiptTrail {
     private func decision(_ choice: Choice) -> Decision {
         let request = Decision.Request(marks.first?.needs ?? needs)
         return Decision(
-            version: Decision.currentVersion, request: request, settings: choice.settings, limits: limits,
+            version: Decision.currentVersion, request: request, limits: limits,
             places: places(marks.first?.listIndex ?? 0), steps: marks.indices.map { step($0, request, choice) })
     }
 

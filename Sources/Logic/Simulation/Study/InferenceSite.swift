@@ -27,7 +27,6 @@ struct InferenceSite {
 
     var runningCount: Int { server.count }
     var waitingCount: Int { queue.count - queueStart }
-    var hasRoom: Bool { runningCount < slots && waitingCount == 0 }
 
     /// The time of a step that only writes, for this many answers.
     func tokenSeconds(running: Int) -> Double { tokenSeconds + server.hardware.requestSeconds * Double(running - 1) }

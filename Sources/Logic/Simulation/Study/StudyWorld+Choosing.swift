@@ -1,3 +1,4 @@
+import Dispatching
 import Gossip
 import Selection
 
@@ -19,14 +20,16 @@ extension StudyWorld {
         var loads = candidates[entry].loads
         var needs = needs(of: request)
         if let prompt = requestProgress[request].prompt {
-            choice.estimateWork(of: prompt, at: candidates[entry], pool: nil, for: &needs, &loads, now: routerTime(now))
+            let home = dispatchers[entry].dispatcher.outlook(for: dispatchRequest(request), now: now)
+            choice.addOutlooks(of: prompt, at: candidates[entry], home: home, for: &needs, &loads, now: routerTime(now))
         }
         guard
             let step = requestProgress[request].attempts.next(
                 choice, candidates[entry], loads.span, for: needs, now: routerTime(now), random: &random)
         else { return fail(request) }
         let probed = choice.claimProbes(
-            beside: step, of: requestProgress[request].attempts, candidates[entry], for: needs, work: loads[step.index].work,
+            beside: step, of: requestProgress[request].attempts, candidates[entry], for: needs,
+            outlook: loads[step.index].outlook,
             now: routerTime(now))
         for site in sites.indices where probed & 1 << UInt64(site) != 0 {
             schedule(.probe(site: site, entry: entry), at: now + inputs.paths[entry][site])

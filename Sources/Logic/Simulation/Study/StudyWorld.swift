@@ -1,3 +1,4 @@
+import Dispatching
 import Gossip
 import Selection
 
@@ -9,10 +10,13 @@ struct StudyWorld {
         var startedAt = 0.0
         var firstTokenAt = 0.0
         var cachedTokens = 0.0
-        /// Set while the nodes' own policy places the request: its prompt, and its attempt as the entry node and the serving node track it.
+        /// Set while the nodes' own policy places the request: its prompt, and that as the entry node and the serving node track it.
         var prompt: PromptPrefixes?
-        var atEntry: TrackedRequest?
-        var atSite: TrackedRequest?
+        var atEntry: TrackedPrompt?
+        var atSite: TrackedPrompt?
+        var ticket: Dispatcher.Ticket = -1
+        /// Whether it has found all slots taken.
+        var awaitsSlot = false
         /// The first byte has reached the entry.
         var isAnswered = false
         var isFinished = false
@@ -24,6 +28,8 @@ struct StudyWorld {
     let view: Double
     let inputs: StudyInputs
     var sites: [InferenceSite]
+    /// Each site's dispatcher, and the requests of its tickets. Other policies send requests straight to the servers.
+    var dispatchers: [(dispatcher: Dispatcher, requests: [Dispatcher.Ticket: Int])] = []
     var requestProgress: [RequestProgress]
     var eventQueue = Heap<StudyEvent>()
     var eventCount = 0
@@ -75,6 +81,7 @@ struct StudyWorld {
                 if site != entry { views[entry][site].setRoundTrip(seconds: 2 * inputs.paths[entry][site]) }
                 candidates[entry].append(candidate(site, for: entry))
             }
+            if placement == .best { addDispatcher(at: entry) }
             updateOwnLoad(entry)
         }
         for site in sites.indices { publishJobEnd(of: site) }
@@ -118,7 +125,7 @@ struct StudyWorld {
             case .probeAnswer(let site, let entry, let load):
                 views[entry][site].probeAnswered(
                     slots: load.slots, running: load.running, waiting: load.waiting, now: routerTime(load.at))
-                if let work = load.work { views[entry][site].work.apply(work, now: routerTime(now)) }
+                if let work = load.work { views[entry][site].update(work, now: routerTime(now)) }
             case .death(let site): die(site)
             case .jobEnd(let site): endJob(site)
             case .jobStart(let site): startJob(site)
@@ -150,7 +157,9 @@ extension StudyWorld {
         let entry = inputs.requests[request].entry
         if site != entry {
             views[entry][site].recordStart(now: routerTime(now))
-            requestProgress[request].atEntry = track(request, at: views[entry][site])
+            let prompt = requestProgress[request].prompt.map(views[entry][site].cache.begin)
+            views[entry][site].addPrompt(newTokens: prompt?.newTokens ?? 0)
+            requestProgress[request].atEntry = prompt
         }
         inTransit[site] += 1
         tokensInTransit[site] += inputs.requests[request].input
@@ -175,7 +184,7 @@ extension StudyWorld {
         if inputs.requests[request].isCounted { outcome.refusals += 1 }
         if site != entry {
             applyAttachedLoad(entry, site, load)
-            requestProgress[request].atEntry.take()?.end(now: routerTime(now))
+            requestProgress[request].atEntry.take()?.end()
             views[entry][site].ended(reported: false)
             views[entry][site].refused(now: routerTime(now))
         }
@@ -187,7 +196,7 @@ extension StudyWorld {
         guard !requestProgress[request].isFinished else { return }
         let entry = inputs.requests[request].entry
         requestProgress[request].isAnswered = true
-        requestProgress[request].atEntry?.answerBegan(now: routerTime(now))
+        requestProgress[request].atEntry?.wasRead = true
         guard site != entry else { return }
         applyAttachedLoad(entry, site, load)
         views[entry][site].succeeded(now: routerTime(now))
@@ -197,8 +206,7 @@ extension StudyWorld {
         guard !requestProgress[request].isFinished else { return }
         let details = inputs.requests[request]
         if site != details.entry { views[details.entry][site].ended(reported: requestProgress[request].isAnswered) }
-        let usage = usage(of: request)
-        requestProgress[request].atEntry.take()?.end(usage, now: routerTime(now))
+        if let prompt = requestProgress[request].atEntry.take() { end(prompt, of: request) }
         finish(request)
         guard details.isCounted else { return }
         outcome.waits.append(requestProgress[request].startedAt + inputs.paths[details.entry][site] - details.arrivedAt)
@@ -213,7 +221,7 @@ extension StudyWorld {
         guard !requestProgress[request].isFinished else { return }
         let entry = inputs.requests[request].entry
         if site != entry {
-            requestProgress[request].atEntry.take()?.end(now: routerTime(now))
+            requestProgress[request].atEntry.take()?.end()
             views[entry][site].ended(reported: requestProgress[request].isAnswered)
             views[entry][site].failed(now: routerTime(now))
         }
@@ -235,7 +243,7 @@ extension StudyWorld {
 
     mutating func loadReceived(_ site: Int, _ load: StudyLoad) {
         for entry in sites.indices where entry != site {
-            if let work = load.work { views[entry][site].work.apply(gossiped: work, now: routerTime(now)) }
+            if let work = load.work { views[entry][site].update(work, now: routerTime(now)) }
             views[entry][site].update(
                 slots: load.slots, running: load.running, waiting: load.waiting, now: routerTime(load.at))
         }
@@ -244,7 +252,7 @@ extension StudyWorld {
     /// Responses and refusals carry the site's load. Only the nodes' real policy uses it.
     private func applyAttachedLoad(_ entry: Int, _ site: Int, _ load: StudyLoad) {
         guard placement == .best else { return }
-        if let work = load.work { views[entry][site].work.apply(work, now: routerTime(now)) }
+        if let work = load.work { views[entry][site].update(work, now: routerTime(now)) }
         views[entry][site].update(slots: load.slots, running: load.running, waiting: load.waiting, now: routerTime(load.at))
     }
 
@@ -255,7 +263,7 @@ extension StudyWorld {
         statuses[site] = status
         for entry in sites.indices {
             candidates[entry][site] = candidate(site, for: entry)
-            if status == .starting { views[entry][site].work.forget() }
+            if status == .starting { views[entry][site].cache.forget() }
         }
         publishJobEnd(of: site)
     }
@@ -289,14 +297,9 @@ extension StudyWorld {
 
     private static let blockTokens = 256.0
 
-    private func track(_ request: Int, at load: LiveLoad) -> TrackedRequest? {
-        requestProgress[request].prompt.map { load.work.begin($0, isStream: true, now: routerTime(now)) }
-    }
-
-    private func usage(of request: Int) -> TrackedRequest.Usage {
-        TrackedRequest.Usage(
-            promptTokens: Int(inputs.requests[request].input), cachedTokens: Int(requestProgress[request].cachedTokens),
-            answerTokens: Int(inputs.requests[request].output))
+    private func end(_ prompt: TrackedPrompt, of request: Int) {
+        prompt.end(
+            promptTokens: Int(inputs.requests[request].input), cachedTokens: Int(requestProgress[request].cachedTokens))
     }
 
     /// The response length that nodes assume if a request sets no limit.
@@ -316,10 +319,14 @@ extension StudyWorld {
     // MARK: Event handling at a serving site
 
     func load(of site: Int) -> StudyLoad {
-        StudyLoad(
-            slots: sites[site].slots, running: sites[site].runningCount, waiting: sites[site].waitingCount,
-            work: placement == .best
-                ? WorkTracker.report(on: CollectionOfOne(views[site][site].work), now: routerTime(now)) : nil, at: now)
+        let counts = counts(at: site)
+        let work = placement == .best ? dispatchers[site].dispatcher.workReport : nil
+        return StudyLoad(slots: sites[site].slots, running: counts.running, waiting: counts.waiting, work: work, at: now)
+    }
+
+    private func counts(at site: Int) -> (running: Int, waiting: Int) {
+        guard placement == .best else { return (sites[site].runningCount, sites[site].waitingCount) }
+        return (dispatchers[site].dispatcher.running, dispatchers[site].dispatcher.queued)
     }
 
     mutating func answerProbe(of entry: Int, at site: Int) {
@@ -331,17 +338,26 @@ extension StudyWorld {
         let path = inputs.paths[inputs.requests[request].entry][site]
         inTransit[site] -= 1
         tokensInTransit[site] -= inputs.requests[request].input
-        if sites[site].isDown {
-            lose(request, at: site, onArrival: true)
-        } else if sites[site].hasRoom {
-            start(request, site)
-            scheduleStep(site)
-        } else if queues {
-            sites[site].enqueue(request)
-        } else {
+        let counts = counts(at: site)
+        let hasSlot = counts.running + counts.waiting < sites[site].slots
+        guard !sites[site].isDown else { return lose(request, at: site, onArrival: true) }
+        guard hasSlot || queues else {
             return schedule(.refusal(site: site, load(of: site)), at: now + path, request: request)
         }
+        requestProgress[request].awaitsSlot = !hasSlot
+        requestProgress[request].startedAt = now
+        if placement == .best { enqueue(request, at: site) } else { sites[site].enqueue(request) }
+        if startRequests(at: site) { scheduleStep(site) }
         updateOwnLoad(site)
+    }
+
+    /// - Returns: whether any has started.
+    @discardableResult
+    private mutating func startRequests(at site: Int) -> Bool {
+        let before = sites[site].runningCount
+        if placement == .best { for request in dispatch(at: site) { start(request, site) } }
+        while let next = sites[site].dequeue() { start(next, site) }
+        return sites[site].runningCount > before
     }
 
     private mutating func start(_ request: Int, _ site: Int) {
@@ -358,9 +374,9 @@ extension StudyWorld {
         let sequence = SteppingServer.Sequence(
             request: request, promptTokens: Int(details.input), cachedTokens: Int(cached), answerTokens: Int(details.output))
         sites[site].start(sequence, now: now)
-        requestProgress[request].startedAt = now
+        if requestProgress[request].awaitsSlot { requestProgress[request].startedAt = now }
         requestProgress[request].cachedTokens = cached
-        requestProgress[request].atSite = track(request, at: views[site][site])
+        requestProgress[request].atSite = requestProgress[request].prompt.map(views[site][site].cache.begin)
     }
 
     /// Replaces the site's scheduled step, whose time may have changed.
@@ -379,14 +395,15 @@ extension StudyWorld {
             case .ended(let request): complete(request, at: site)
             }
         }
-        while let next = sites[site].dequeue() { start(next, site) }
+        startRequests(at: site)
         scheduleStep(site)
         updateOwnLoad(site)
     }
 
     private mutating func sendHead(_ request: Int, at site: Int) {
         requestProgress[request].firstTokenAt = now
-        requestProgress[request].atSite?.answerBegan(now: routerTime(now))
+        requestProgress[request].atSite?.wasRead = true
+        if placement == .best { dispatchers[site].dispatcher.onAnswer(to: requestProgress[request].ticket, now: now) }
         let path = inputs.paths[inputs.requests[request].entry][site]
         schedule(.head(site: site, load(of: site)), at: now + path, request: request)
     }
@@ -396,15 +413,15 @@ extension StudyWorld {
         if details.conversation >= 0 {
             sites[site].cache.insert(details.conversation, tokens: details.input + details.output)
         }
-        let usage = usage(of: request)
-        requestProgress[request].atSite.take()?.end(usage, now: routerTime(now))
+        if let prompt = requestProgress[request].atSite.take() { end(prompt, of: request) }
+        release(request, at: site)
         schedule(.end(site: site), at: now + inputs.paths[details.entry][site], request: request)
     }
 
     /// Updates a site's view of its own load, which is always current.
     mutating func updateOwnLoad(_ site: Int) {
-        views[site][site].set(
-            slots: sites[site].slots, running: sites[site].runningCount, waiting: sites[site].waitingCount)
+        let counts = counts(at: site)
+        views[site][site].set(slots: sites[site].slots, running: counts.running, waiting: counts.waiting)
     }
 
     // MARK: - Failures and job changes
@@ -419,8 +436,10 @@ extension StudyWorld {
 
     /// Stops a site, losing its running and queued requests.
     private mutating func stop(_ site: Int) {
-        for request in sites[site].stop() {
-            requestProgress[request].atSite.take()?.end(now: routerTime(now))
+        let atServer = sites[site].stop()
+        for request in placement == .best ? dispatchers[site].requests.values.sorted() : atServer {
+            release(request, at: site)
+            requestProgress[request].atSite.take()?.end()
             lose(request, at: site)
         }
         stepSerials[site] += 1

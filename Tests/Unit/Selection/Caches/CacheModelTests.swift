@@ -4,7 +4,7 @@ import Testing
 
 @Suite struct CacheModelTests {
     private let index = PrefixIndex(capacity: 1 << 14, secret: 0x243f_6a88_85a3_08d3)
-    private let place = WorkTracker()
+    private let place = CacheTracker()
 
     @Test(arguments: [
         ("abcdefgh", 8000.0), ("abcdefghij", 8000), ("abcdefgX", 7000), ("abc", 3000), ("Xbcdefgh", 0), ("", 0),
@@ -23,17 +23,17 @@ import Testing
     }
 
     @Test func ownersAndPlacesAreApart() {
-        let other = WorkTracker()
+        let other = CacheTracker()
         place.serve(index.prompt("abc", key: "k"))
         other.serve(index.prompt("xyz"))
         #expect(other.cachedTokens(of: index.prompt("abc")) == 0)
-        let match = place.outlook(for: index.prompt("abc|d", owner: "bob", key: "k"), now: 0).match
-        #expect(match.prefixCount == 0 && match.promptsSinceLastTurn == nil)
+        let match = place.outlook(for: index.prompt("abc|d", owner: "bob", key: "k"))
+        #expect(match.cachedTokens == 0 && match.promptsSinceLastTurn == nil)
     }
 
     @Test func aRejectedPromptIsTakenBack() {
         place.serve(index.prompt("ab"))
-        place.begin(index.prompt("abcd"), isStream: true, now: 1).end(now: 2)
+        place.begin(index.prompt("abcd")).end()
         #expect(place.cachedTokens(of: index.prompt("abcd")) == 2000)
     }
 

@@ -49,31 +49,6 @@ import Testing
         #expect(!isInBackoff(site, at: 1006.8))
     }
 
-    @Test func aRecoveredSiteGetsASlowStart() {
-        let site = Case.site("a")
-        func share(at seconds: Double) -> Double {
-            var estimate = CandidateEstimate(tag: site.tag, roundTrip: 0)
-            choice.fillEstimate(of: site.load.sample(), now: Case.at(seconds), &estimate)
-            return estimate.share
-        }
-        site.load.failed(now: Case.at(1000))
-        site.load.succeeded(now: Case.at(1001))
-        #expect(share(at: 1001) == 1, "one failure is no outage")
-        for second in [1002.0, 1004] { site.load.failed(now: Case.at(second)) }
-        site.load.succeeded(now: Case.at(1010))
-        #expect([1010, 1025, 1040].map(share) == [0.1, 0.5, 1])
-    }
-
-    @Test func inAnOlderReceiptSlowStartLowersTheChanceOfASlot() {
-        let site = Case.site("a")
-        for second in [990.0, 995] { site.load.failed(now: Case.at(second)) }
-        site.load.succeeded(now: Case.at(1000))
-        var older = Choice.Settings()
-        older.maxSlowStartSeconds = nil
-        #expect(Choice(settings: older).chance(site.load.sample(), now: Case.at(1000)) < 0.11)
-        #expect(choice.chance(site.load.sample(), now: Case.at(1000)) > 0.99)
-    }
-
     @Test func refusingWhileReportingFreeSlotsCausesBackoff() {
         let liar = Case.site("liar", roundTrip: 0.001)
         let honest = Case.site("honest", running: 5, roundTrip: 0.08)

@@ -121,11 +121,11 @@ private let rules: [HardRule] = [
     }
 
     @Test(arguments: 0..<50) func theNearestWithRoomWins(seed: UInt64) {
-        let candidates = [candidate("a", slots: 40), candidate("b", slots: 10), candidate("c", slots: 10)]
+        let candidates = [candidate("a", slots: 1000), candidate("b", slots: 256), candidate("c", slots: 256)]
         for (site, seconds) in zip(candidates, [0.08, 0.05, 0.005]) { site.load.setRoundTrip(seconds: seconds) }
         #expect(pick(candidates, seed: seed)?.index == 2)
         // Not where a refusal is as good as certain.
-        candidates[2].load.update(slots: 10, running: 10, waiting: 0, now: 1_500)
+        candidates[2].load.update(slots: 256, running: 256, waiting: 0, now: 1_500)
         #expect(pick(candidates, seed: seed)?.index == 1)
     }
 
@@ -144,36 +144,20 @@ private let rules: [HardRule] = [
         for count in counts { #expect((2000...3000).contains(count)) }
     }
 
-    @Test func oldReportsDecayTowardsTheMean() {
-        let choice = Choice()
-        func chance(_ candidate: Candidate, at seconds: Double) -> Double {
-            choice.chance(candidate.load.sample(), now: UInt64(seconds * 1e9))
-        }
-        // Full just now, and usually half empty.
-        let busy = candidate("a", slots: 10, running: 5, reportedAt: 1)
-        for second in UInt64(1)...300 {
-            busy.load.update(slots: 10, running: second % 2 == 0 ? 4 : 6, waiting: 0, now: second * 1_000_000_000)
-        }
-        busy.load.update(slots: 10, running: 10, waiting: 0, now: 300_000_000_001)
-        #expect(chance(busy, at: 300.1) < 0.25)
-        #expect(chance(busy, at: 400) > 0.8)
-        // And the other way round.
-        let idle = candidate("b", slots: 10, running: 10, reportedAt: 1)
-        for second in UInt64(1)...300 {
-            idle.load.update(slots: 10, running: 10, waiting: 1, now: second * 1_000_000_000)
-        }
-        idle.load.update(slots: 10, running: 0, waiting: 0, now: 300_000_000_001)
-        #expect(chance(idle, at: 301) > 0.9)
-        #expect(chance(idle, at: 900) < 0.5)
+    @Test(arguments: [(0, 1.9, false), (0, 2.1, true), (99, 90, false), (99, 110, true)] as [(Int, Double, Bool)])
+    func aFullSiteIsAskedAgainOnceItsQueueMayHaveEnded(waiting: Int, seconds: Double, hasRoom: Bool) {
+        let site = candidate("a", slots: 10)
+        site.load.update(slots: 10, running: 10, waiting: waiting, now: 1_000)
+        #expect(pick([site], now: UInt64(seconds * 1e9))?.hasRoom == hasRoom)
     }
 
     @Test func requestsSentSinceTheReportCount() {
         let site = candidate("a", slots: 2)
         site.load.recordStart()
         site.load.recordStart()
-        #expect(Choice().chance(site.load.sample(), now: 2_000) < 0.05)
+        #expect(pick([site])?.hasRoom == false)
         site.load.ended(reported: false)
-        #expect(Choice().chance(site.load.sample(), now: 2_000) > 0.95)
+        #expect(pick([site])?.hasRoom == true)
     }
 
     @Test func aFailedCandidateIsSkippedUnlessAlone() {

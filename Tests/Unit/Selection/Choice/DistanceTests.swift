@@ -11,7 +11,9 @@ import Testing
     }
 
     @Test func aLargeBodyGoesToTheNearerSiteUnlessTheOtherHasItsLastTurn() {
-        let sites = [Case.site("near", running: 9, roundTrip: 0.02), Case.site("far", roundTrip: 0.04)]
+        let sites = [
+            Case.site("near", running: 1, slots: 256, roundTrip: 0.02), Case.site("far", slots: 256, roundTrip: 0.04),
+        ]
         #expect(Case.pick(sites, Case.needs { $0.bodyBytes = 1000 })?.index == 1)
         var large = Case.needs { $0.bodyBytes = 2_000_000 }
         #expect(Case.pick(sites, large)?.index == 0)

@@ -24,14 +24,17 @@ import Testing
     {
         var attemptPlan = AttemptPlan()
         if refused { attemptPlan.refused(1) }
+        let load = candidates[0].load.sample()
+        let needs = RequestNeeds(model: "m", sites: allowed)
         return Choice().claimProbes(
-            beside: AttemptPlan.Step(index: 0, reason: .spill, queues: false), of: attemptPlan, candidates,
-            for: RequestNeeds(model: "m", sites: allowed), now: now)
+            beside: AttemptPlan.Step(index: 0, reason: .spill, queues: load.free == 0), of: attemptPlan, candidates,
+            for: needs, outlook: load.outlook(for: needs), now: now)
     }
 
-    @Test func onlyARequestThatMayFindNoSlotSendsProbes() {
-        #expect(probes(sites(3, free: 30), at: stale) == 0)
-        #expect(probes(sites(3, free: 30), at: stale, refused: true) == 0b110)
+    @Test func onlyARequestThatFindsItsSiteBusySendsProbes() {
+        #expect(probes(sites(3, free: 62), at: stale) == 0)
+        #expect(probes(sites(3, free: 30), at: stale) == 0b110)
+        #expect(probes(sites(3, free: 62), at: stale, refused: true) == 0b110)
         #expect(probes(sites(3, free: 0), at: stale) == 0b110)
     }
 

@@ -22,6 +22,6 @@ import Testing
     func aLongPromptWaitsLongerForItsCache(tokens: Int, seconds: Double, isDue: Bool) {
         var needs = RequestNeeds(model: "m")
         needs.promptTokens = tokens
-        #expect(QueueMove.isDue(needs, waitedSeconds: seconds, settings: Choice.Settings()) == isDue)
+        #expect(QueueMove.isDue(needs, waitedSeconds: seconds) == isDue)
     }
 }

@@ -9,26 +9,24 @@ import Testing
         var refused = 0
         for seed in 1...2000 as ClosedRange<UInt64> {
             let situation = Situation(seed: seed)
-            withUnsafeTemporaryAllocation(of: CandidateEstimate.self, capacity: situation.candidates.count) { estimates in
-                let choice = situation.choice
-                let shortlist = situation.candidates.loads.withUnsafeBufferPointer {
-                    choice.shortlist(situation.candidates, $0, situation.needs, tried: 0, estimates, now: situation.now)
-                }
-                for (index, candidate) in situation.candidates.enumerated() {
-                    let rule = choice.exclusion(of: candidate, for: situation.needs)
-                    let isExcluded = choice.exclusion(of: candidate, for: situation.needs, now: situation.now) != nil
-                    let isIn = (shortlist?.all ?? 0) & (1 << UInt64(index)) != 0
-                    #expect(!isIn || rule == nil, "seed \(seed): \(candidate.node) is let through")
-                    #expect(isIn || isExcluded, "seed \(seed): \(candidate.node) is kept out")
-                    if isIn { admitted += 1 } else { refused += 1 }
-                }
+            let choice = situation.choice
+            let all = situation.candidates.loads.withUnsafeBufferPointer {
+                Shortlist(situation.candidates, $0, for: situation.needs, tried: 0, choice, now: situation.now)?.all
+            }
+            for (index, candidate) in situation.candidates.enumerated() {
+                let rule = choice.exclusion(of: candidate, for: situation.needs)
+                let isExcluded = choice.exclusion(of: candidate, for: situation.needs, now: situation.now) != nil
+                let isIn = (all ?? 0) & (1 << UInt64(index)) != 0
+                #expect(!isIn || rule == nil, "seed \(seed): \(candidate.node) is let through")
+                #expect(isIn || isExcluded, "seed \(seed): \(candidate.node) is kept out")
+                if isIn { admitted += 1 } else { refused += 1 }
             }
         }
         #expect(admitted > 1000 && refused > 1000)
     }
 
     /// The cached result for one site must not apply to the next.
-    @Test func vouchingIsCheckedPerSite() throws {
+    @Test func vouchingIsCheckedPerSite() {
         let vouchings: [Vouching?] = [
             nil, Vouching(site: "s", admitted: ["lab.example"]), Vouching(site: "s", admitted: ["other.example"]),
             Vouching(site: "s", admitted: ["lab.example"]), Vouching(site: "s", admitted: ["lab.example"], narrowed: []),
@@ -41,11 +39,8 @@ import Testing
         }
         var needs = RequestNeeds(model: "m")
         needs.user = RequestUser(UserIdentity(subject: "1", username: "alice@lab.example", domain: "lab.example"))
-        let all = try withUnsafeTemporaryAllocation(of: CandidateEstimate.self, capacity: candidates.count) { estimates in
-            let shortlist = candidates.loads.withUnsafeBufferPointer {
-                Choice().shortlist(candidates, $0, needs, tried: 0, estimates, now: 1)
-            }
-            return try #require(shortlist).all
+        let all = candidates.loads.withUnsafeBufferPointer {
+            Shortlist(candidates, $0, for: needs, tried: 0, Choice(), now: 1)?.all
         }
         #expect(all == 0b100_1011)
     }

@@ -1,4 +1,3 @@
-import Foundation
 import Testing
 
 @testable import Selection
@@ -43,16 +42,6 @@ import Testing
         #expect(picked?.index == index && picked?.hasRoom == hasRoom)
         // Where there is room elsewhere, no answer is put at risk.
         #expect(Case.pick([Case.site("free"), site("brief", endsIn: seconds, roundTrip: 0.001)], needs)?.index == 0)
-    }
-
-    /// Receipts are replayed with the settings of their time.
-    @Test func settingsOfEarlierReceiptsKeepTheirMeaning() throws {
-        var settings = Choice.Settings()
-        #expect(settings.usualAnswerShare != nil)
-        settings.usualAnswerShare = nil
-        let earlier = try JSONEncoder().encode(settings)
-        #expect(!String(decoding: earlier, as: UTF8.self).contains("usualAnswerShare"))
-        #expect(try JSONDecoder().decode(Choice.Settings.self, from: earlier) == settings)
     }
 
     @Test func theExclusionGivesBothDurations() {

@@ -121,12 +121,9 @@ private final class Flag: Sendable {
             modified { $0.steps[0].excluded = [] },
             modified { $0.places += Array(repeating: $0.places[0], count: 64) },
             modified { $0.steps += Array(repeating: $0.steps[0], count: 40) },
-            modified { $0.settings.loadHalfLife = 0 },
-            modified { $0.settings.refusalSeconds = .nan },
-            modified { $0.settings.promptTokensPerSecond = 0 },
             modified {
                 $0.steps[0].loads = $0.places.map { _ in
-                    LiveLoad.Sample(slots: 1, running: 0, waiting: 0, meanFree: .infinity)
+                    LiveLoad.Sample(slots: 1, running: 0, waiting: 0, roundTripSeconds: .infinity)
                 }
             },
             modified {
@@ -137,10 +134,6 @@ private final class Flag: Sendable {
         for decision in bad { #expect(!decision.isInRange && decision.replay().isEmpty && !decision.replaysTheSame) }
         // Numbers at the edge of what is sound are replayed without a trap.
         let edges = modified {
-            $0.settings.loadHalfLife = 1
-            $0.settings.failureRest = .max
-            $0.settings.slowStart = .max
-            $0.settings.meanServiceSeconds = 9e11
             $0.limits.refusals = .min
             $0.limits.failovers = .max
             $0.request.promptTokens = .min
@@ -152,10 +145,7 @@ private final class Flag: Sendable {
                     load.failed = index % 3 == 0 ? .max : 1
                     load.failures = -(1 << 40) + 1
                     load.roundTripSeconds = -9e14
-                    load.meanFree = 9e14
-                    load.meanSquare = -9e14
                     load.walltimeEnds = .max
-                    load.recovered = .max
                     $0.steps[number].loads[index] = load
                 }
             }

@@ -10,18 +10,11 @@ struct Situation {
     var needs = RequestNeeds(model: "m")
     private var prompt: PromptPrefixes?
     var now: UInt64
-    let choice: Choice
+    let choice = Choice()
 
     init(seed: UInt64) {
         random = SplitMix64(seed: seed &* 0x9e37_79b9_7f4a_7c15)
         now = random.next() % 1_000_000_000_000 + 400_000_000_000
-        var settings = Choice.Settings()
-        if seed % 3 == 0 {
-            settings.failureRest = random.next() % 10_000_000_000
-            settings.refusalSeconds = Double.random(in: 0...1, using: &random)
-            settings.meanServiceSeconds = Double.random(in: 0.1...30, using: &random)
-        }
-        choice = Choice(settings: settings)
         let count = Int(random.next() % (seed % 10 == 0 ? 64 : 12)) + 1
         let local = Int(random.next() % 16)
         for index in 0..<count { candidates.append(candidate(index, isLocal: index == local)) }
@@ -50,10 +43,11 @@ struct Situation {
     private mutating func addWork() {
         let index = PrefixIndex(capacity: 1024, secret: random.next())
         prompt = index.prompt("a|bc")
+        needs.isHeavy = random.next() % 2 == 0
         needs.followsCaches = random.next() % 2 == 0
         for candidate in candidates where random.next() % 2 == 0 {
             let earlier = index.prompt(random.next() % 2 == 0 ? "ab" : "uvwxyz")
-            _ = candidate.load.work.begin(earlier, isStream: true, now: now)
+            candidate.load.addPrompt(newTokens: candidate.load.cache.begin(earlier).newTokens)
         }
     }
 

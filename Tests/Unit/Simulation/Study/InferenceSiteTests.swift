@@ -25,15 +25,12 @@ extension InferenceSite {
     @Test("a full site queues requests in arrival order")
     func queueIsFIFO() {
         var site = site(slots: 1)
-        #expect(site.hasRoom)
         site.start(0)
         site.enqueue(1)
         site.enqueue(2)
-        #expect(!site.hasRoom && site.waitingCount == 2 && site.dequeue() == nil)
+        #expect(site.waitingCount == 2 && site.dequeue() == nil)
         _ = site.advance(to: 0)
         #expect(site.advance(to: 1) == [.firstToken(request: 0), .ended(request: 0)])
-        // A new request must queue behind the waiting ones.
-        #expect(!site.hasRoom)
         #expect(site.dequeue() == 1)
         #expect(site.waitingCount == 1)
     }
@@ -58,7 +55,7 @@ extension InferenceSite {
         #expect(site.stop().sorted() == [0, 1, 2])
         #expect(site.isDown && site.server.dueAt == nil && site.waitingCount == 0)
         site.restart()
-        #expect(!site.isDown && site.hasRoom && site.cache.use(1, prefix: 50) == 0)
+        #expect(!site.isDown && site.runningCount + site.waitingCount == 0 && site.cache.use(1, prefix: 50) == 0)
     }
 }
 
