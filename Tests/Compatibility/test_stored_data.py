@@ -472,10 +472,12 @@ def test_whole_receipts(node: Restored):
 
 
 @since_5c14c2cd
-def test_receipts_are_replayed(node: Restored):
+def test_receipts_are_explained_but_not_replayed(node: Restored):
     for request in (node.made["farRequest"], node.made["linkRequests"]["entered"]):
-        said = node.run("receipts", request, "--replay", "--node", node.client.base_url, token="heritage-token-of-olga")
-        assert "the same" in said
+        arguments = ("receipts", request, "--node", node.client.base_url)
+        assert "LOAD HEARD" in node.run(*arguments, token="heritage-token-of-olga")
+        replayed = run(*arguments, "--replay", token="heritage-token-of-olga", environment=node.environment)
+        assert replayed.returncode == 1 and "cannot be replayed" in replayed.stderr
 
 
 @since_026c7072

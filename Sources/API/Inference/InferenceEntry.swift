@@ -88,12 +88,13 @@ extension NodeAPI {
         let draft = try draft(of: call)
         let facts = try BodyFacts(
             call.bytes(body), route, contentTypes: call.client.texts(.contentType), memory: call.client.memory)
-        let parsed = ParsedRequest(route: route, body: body, facts: facts, draft: draft)
+        let parsed = ParsedRequest(route: route, body: body, facts: consume facts, draft: consume draft)
         let name = parsed.modelName(in: call)
-        if let routes = routes(of: name, for: draft.needs.user), !routes.isRetiring {
-            return try request(parsed, at: routes, try needs(of: parsed, at: routes, draft.needs, for: call), for: call)
+        if let routes = routes(of: name, for: parsed.draft.needs.user), !routes.isRetiring {
+            let needs = try needs(of: parsed, at: routes, parsed.draft.needs, for: call)
+            return try request(parsed, at: routes, needs, for: call)
         }
-        return group(called: name, for: draft.needs.user) == nil ? try request(parsed, for: call) : nil
+        return group(called: name, for: parsed.draft.needs.user) == nil ? try request(parsed, for: call) : nil
     }
 
     @inline(never)
@@ -222,8 +223,7 @@ extension NodeAPI {
     {
         var needs = known
         let route = parsed.route
-        let facts = parsed.facts
-        let scan = facts.scan
+        let scan = parsed.facts.scan
         let bytes = parsed.bytes(of: call)
         if needs.sites != nil { try rejectIfCatalogsPending(routes, needs.sites) }
         needs.model = routes.id
@@ -232,7 +232,7 @@ extension NodeAPI {
             try routes.route(endpoint: JSONScanner.text(bytes, in: member.name), &needs, meshState)
         }
         if scan.hasImages, !routes.offers(.images) {
-            guard facts.hasToolImagesOnly else {
+            guard parsed.facts.hasToolImagesOnly else {
                 throw APIError(
                     400, code: "unsupported_by_model", parameter: route == .responses ? "input" : "messages",
                     "\(routes.id) does not accept images at any site: send text, or choose a model that has the capability images"
@@ -249,7 +249,7 @@ extension NodeAPI {
         // Texts are counted in order to split those that are too long.
         if !route.countsOnly {
             needs.contextTokens = routes.contextNeeded(
-                prompt: facts.longestPromptTokens, output: scan.maxTokens ?? 0, for: needs, meshState.choice)
+                prompt: parsed.facts.longestPromptTokens, output: scan.maxTokens ?? 0, for: needs, meshState.choice)
         }
         needs.promptTokens = scan.estimatedPromptTokens
         needs.bodyBytes = bytes.count
@@ -275,7 +275,8 @@ extension NodeAPI {
             try bindToVariant(attempt, &needs, name: parsed.modelName(in: call), on: route, at: routes)
         }
         let request = InferenceRequest(
-            call.inFlight, route: route, body: parsed.body, modelRange: parsed.facts.model, needs: needs, id: call.id,
+            call.inFlight, route: route, body: parsed.body, modelRange: parsed.facts.model, needs: consume needs,
+            id: call.id,
             user: call.caller?.name ?? "", startedAt: call.startedAt, deadline: parsed.draft.deadline)
         request.isStream = scan.stream
         request.startDeadline = parsed.draft.startDeadline

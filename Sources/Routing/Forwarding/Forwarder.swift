@@ -1,4 +1,5 @@
 import APITypes
+import Dispatching
 import Gossip
 import LocalModels
 import Selection
@@ -42,7 +43,10 @@ final class Forwarder: Sendable {
         if queues { request.didQueue(in: state) } else { request.earlyHead?.expectsSlot(at: candidate.load) }
         var call = UpstreamCall(to: upstream, .peer(candidate, queues: queues))
         request.trackPrompt(in: candidate.load.cache)
-        if let tokens = request.inFlight.prompt?.newTokens { candidate.load.addPrompt(newTokens: tokens) }
+        // Bulk waits at that node, and so holds up no other prompt.
+        if let tokens = request.inFlight.prompt?.newTokens, request.lane == .light {
+            candidate.load.addPrompt(newTokens: tokens)
+        }
         defer {
             request.inFlight.isQueued = false
             request.inFlight.endPrompt()

@@ -114,7 +114,7 @@ extension LocalRunner {
 }
 
 extension InferenceRequest {
-    var lane: Lane { Lane(priority, needs) }
+    var lane: Lane { Lane(priority, isHeavy: needs.isHeavy) }
 
     /// A shorter wait is not worth a header, in seconds.
     private static let minReportedWait = 0.1
@@ -138,7 +138,7 @@ extension InferenceRequest {
 }
 
 extension Lane {
-    init(_ priority: Priority, _ needs: borrowing RequestNeeds) {
-        if priority == .batch { self = .row } else { self = needs.isHeavy ? .heavy : .light }
+    init(_ priority: Priority, isHeavy: Bool) {
+        if priority == .batch { self = .row } else { self = isHeavy ? .heavy : .light }
     }
 }

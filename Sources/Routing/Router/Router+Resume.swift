@@ -64,7 +64,8 @@ extension Router {
             needs.answerTokens = max(needs.answerTokens - partial.tokens, 1)
             let step = progress.slot.trail.next(
                 &progress.attemptPlan, state.choice, for: needs, prompt: request.prompt,
-                home: eligible.homeOutlook(for: request.prompt, needs, request.priority, now: loop.now), now: loop.now,
+                home: request.prompt.flatMap { eligible.homeOutlook(for: $0, needs, request.priority, now: loop.now) },
+                now: loop.now,
                 random: &random.generator)
             guard let step else { break }
             request.trace?.beginAttempt(progress.receipt)

@@ -193,14 +193,15 @@ public final class Router: Sendable {
         let (now, random) = (request.loop.now, state.random(request.worker))
         let step = progress.slot.trail.next(
             &progress.attemptPlan, state.choice, for: request.needs, prompt: request.prompt,
-            home: routes.homeOutlook(for: request.prompt, request.needs, request.priority, now: now), now: now,
+            home: request.prompt.flatMap { routes.homeOutlook(for: $0, request.needs, request.priority, now: now) },
+            now: now,
             random: &random.generator)
         guard let step else { return nil }
         let expectation = request.prompt == nil ? nil : progress.slot.trail.expectation()
         if recorder.isTracing { request.trace?.beginAttempt(progress.receipt) }
         let candidates = routes.candidates
         let candidate = candidates[step.index]
-        if request.mayWait {
+        if request.mayWait, candidates.count > 1 {
             let due = state.choice.claimProbes(
                 beside: step, of: progress.attemptPlan, candidates, for: request.needs, outlook: expectation?.outlook,
                 now: now)

@@ -71,10 +71,10 @@ public final class ModelRoutes: Sendable {
         return model.gate.settings.paces && model.gate.load.isShared
     }
 
-    /// What a prompt would meet at the server that the local model would give it. Nil if there is no prompt, or no other site to compare.
-    func homeOutlook(for prompt: PromptPrefixes?, _ needs: RequestNeeds, _ priority: Priority, now: UInt64) -> Outlook? {
-        guard let prompt, let local, candidates.count > 1 || local.pool != nil else { return nil }
-        var request = DispatchRequest(lane: Lane(priority, needs))
+    /// What a prompt would meet at the server that the local model would give it. Nil if there is nothing to compare it with.
+    func homeOutlook(for prompt: PromptPrefixes, _ needs: RequestNeeds, _ priority: Priority, now: UInt64) -> Outlook? {
+        guard let local, candidates.count > 1 || local.pool != nil else { return nil }
+        var request = DispatchRequest(lane: Lane(priority, isHeavy: needs.isHeavy))
         request.prompt = prompt
         request.promptTokens = needs.promptTokens
         if local.pool != nil { request.needs = ServerNeeds(needs, of: local, seconds: 0) }

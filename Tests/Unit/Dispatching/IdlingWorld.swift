@@ -251,7 +251,7 @@ struct IdlingWorld {
         if site != 0 {
             candidates[site].load.recordStart(now: now)
             let prompt = candidates[site].load.cache.begin(requests[request].prompt)
-            candidates[site].load.addPrompt(newTokens: prompt.newTokens)
+            if requests[request].lane == .light { candidates[site].load.addPrompt(newTokens: prompt.newTokens) }
             requests[request].atEntry = prompt
         }
         if sites[site].stalledUntil > seconds {

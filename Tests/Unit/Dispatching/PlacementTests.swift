@@ -70,7 +70,7 @@ extension Rig {
         rig.serve("ab")
         // A third of the memory.
         rig.serve(String(repeating: "x", count: 33))
-        #expect(rig.works[0].cachedTokens(of: rig.prompt("abc"), isContested: lane == .heavy) == cached)
+        #expect(rig.caches[0].cachedTokens(of: rig.prompt("abc"), isContested: lane == .heavy) == cached)
     }
 
     @Test func besideBulkLightRequestsKeepToTheFirstServer() {

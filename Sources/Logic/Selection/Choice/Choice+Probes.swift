@@ -10,7 +10,6 @@ extension Choice {
         beside step: AttemptPlan.Step, of attemptPlan: AttemptPlan, _ candidates: [Candidate], for needs: RequestNeeds,
         outlook: Outlook? = nil, now: UInt64
     ) -> UInt64 {
-        guard candidates.count > 1 else { return 0 }
         let isBusy = outlook?.isQuiet == false
         let lacksSlot = step.queues || attemptPlan.refusals > 0
         guard lacksSlot || isBusy && needs.policy != .home else { return 0 }

@@ -61,8 +61,7 @@ public struct Choice: Sendable {
         }
     }
 
-    /// The local model, if no other site need be examined: it has a free slot, its cost is within the margin, and no other has the
-    /// request's conversation.
+    /// The local model, if no other site need be examined: it has a free slot, and its cost is within the margin.
     private func unbeatableHome(
         _ candidates: [Candidate], _ loads: UnsafeBufferPointer<LiveLoad.Sample>, _ needs: RequestNeeds, tried: UInt64,
         now: UInt64
@@ -71,7 +70,6 @@ public struct Choice: Sendable {
             tried & (1 << UInt64(home)) == 0, loads[home].free > 0, !isSkipped(loads[home], needs, now: now)
         else { return nil }
         if let outlook = loads[home].outlook, outlook.secondsAsHome(isHeavy: needs.isHeavy) > 0 { return nil }
-        if needs.servedBy != 0, needs.servedBy != candidates[home].tag { return nil }
         if case .some = exclusion(of: candidates[home], for: needs) { return nil }
         return home
     }
@@ -151,8 +149,9 @@ extension Shortlist {
         var outlook = load.outlook(for: needs)
         if let keyed, keyed.index == index { outlook.newTokens *= keyed.isKnown ? 0 : Rules.Sites.guessedKeyShare }
         var seconds = hasRoom(index) ? 0 : load.slotSeconds
-        if candidates.withUnretained(index, { $0.tag }) == needs.servedBy {
-            seconds -= Rules.Sites.rereadWeight * outlook.cachedTokens / Rules.nominalSpeed
+        // An idle site may read a beginning that many requests share, and so become of use to them.
+        if outlook.crowd > 0 || needs.servedBy != 0, keyed?.index != index {
+            seconds += Rules.Sites.rereadWeight * (mostCachedTokens - outlook.cachedTokens) / Rules.nominalSpeed
         }
         if index == home, needs.policy == .best { return seconds + outlook.secondsAsHome(isHeavy: needs.isHeavy) }
         // Sparing slots protects other requests, but `latency` optimizes only this one.

@@ -72,7 +72,7 @@ package enum Rules {
         static let lightInterference = 0.1
         /// A measured speed counts up to this factor from the nominal one. A wrong one then keeps no site idle for long.
         static let maxSpeedFactor = 2.0
-        /// A conversation's cached tokens count this many times more, since reading them again also evicts others' from the cache.
+        /// Tokens that another site has cached count this many times more, since reading them again delays and evicts other prompts.
         static let rereadWeight = 2.0
         /// The site that all nodes guess for a `prompt_cache_key` is expected to read this share of the prompt.
         static let guessedKeyShare = 0.5

@@ -110,7 +110,8 @@ public struct ReceiptTrail: Sendable {
     ///   - at: nanoseconds since 1970.
     ///   - now: monotonic nanoseconds.
     package mutating func begin(
-        requestID: RequestID, user: String, entry: NodeID, needs: RequestNeeds, candidates: [Candidate], at: UInt64,
+        requestID: RequestID, user: String, entry: NodeID, needs: consuming RequestNeeds, candidates: [Candidate],
+        at: UInt64,
         now: UInt64
     ) {
         guard !hasStarted else { return startPlan(among: candidates) }
@@ -175,7 +176,7 @@ public struct ReceiptTrail: Sendable {
     ///
     /// - Parameter home: what the prompt would meet at the local model, as its dispatcher counts it.
     package mutating func next(
-        _ attemptPlan: inout AttemptPlan, _ choice: Choice, for needs: RequestNeeds, prompt: PromptPrefixes? = nil,
+        _ attemptPlan: inout AttemptPlan, _ choice: Choice, for needs: consuming RequestNeeds, prompt: PromptPrefixes? = nil,
         home: Outlook? = nil, now: UInt64, random: inout SplitMix64
     ) -> AttemptPlan.Step? {
         let before = random.state
@@ -185,7 +186,6 @@ public struct ReceiptTrail: Sendable {
         let isRecorded = marks.count < Self.maxMarks
         let first = samples.count
         candidates.appendLoads(to: &samples)
-        var needs = needs
         if let prompt { choice.addOutlooks(of: prompt, at: candidates, home: home, for: &needs, &samples, now: now) }
         let picked = attemptPlan.next(
             choice, candidates, samples.span.extracting(first..<samples.count), for: needs, now: now, random: &random)

@@ -62,6 +62,13 @@ import Testing
         #expect(pick("abcdefgh|i")?.reason == .home)
     }
 
+    @Test(arguments: [(0, 1), (1, 0)]) func onlyAnIdleSiteReadsABeginningAgainForLittleGain(running: Int, expected: Int) {
+        near.load.cache.serve(index.prompt("abcdefgh"))
+        report(near, unread: 4000)
+        far.load.update(slots: 256, running: running, waiting: 0, now: Case.at(1000))
+        #expect(pick("abcdefghi", among: [near, far])?.index == expected)
+    }
+
     @Test func aLongConversationQueuesAtItsCacheButNotInALongQueue() {
         home.load.cache.serve(index.prompt("abcdefgh"))
         home.load.set(slots: 10, running: 10, waiting: 0)
