@@ -10,7 +10,7 @@ struct IdlingWorld {
     /// Faults that are planted, to show that the search finds them.
     enum OldRule {
         case ignoresOutsideLoad
-        case keepsRequestsInTheirQueues
+        case staysAtHome
     }
 
     private struct Server {
@@ -136,7 +136,7 @@ struct IdlingWorld {
             while let next = faults.last, next.at <= seconds { begin(faults.removeLast().fault) }
             if tick % Self.ticksPerPoll == 0 { poll() }
             if tick % Self.ticksPerQuickPoll == 0 { pollForDispatchers() }
-            if tick % Self.ticksPerMove == 0, oldRule != .keepsRequestsInTheirQueues { moveQueuedRequests() }
+            if tick % Self.ticksPerMove == 0 { moveQueuedRequests() }
             if tick < history.clients { ask(client: tick) }
             retryDueRequests()
             for server in servers.indices { step(server) }
@@ -220,6 +220,7 @@ struct IdlingWorld {
         var needs = RequestNeeds(model: "m")
         needs.promptTokens = Int(requests[request].prompt.tokens)
         needs.answerTokens = requests[request].answerTokens
+        if oldRule == .staysAtHome { needs.policy = .home }
         needs.isHeavy = requests[request].lane == .heavy
         return needs
     }

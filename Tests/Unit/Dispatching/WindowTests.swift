@@ -106,7 +106,7 @@ private struct BusyServer {
         var rig = Rig()
         rig.poll(running: 0, written: 7)
         for name in ["hangs", "next"] { rig.ask(name, tokens: 5000) }
-        rig.wait(10)
+        rig.wait(11)
         rig.poll(running: 0, written: 7)
         #expect(rig.sent == ["hangs", "next"])
     }

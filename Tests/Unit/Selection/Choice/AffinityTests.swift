@@ -9,13 +9,14 @@ import Testing
     @Test func aLongPromptGoesWhereItIsCachedAndAShortOneStaysHome() {
         let sites = [Case.site("home", local: true), Case.site("a", roundTrip: 0.02), Case.site("b", roundTrip: 0.001)]
         func pick(_ tokens: Int, _ servedBy: UInt32) -> Choice.Picked? {
-            Case.pick(
-                sites,
-                Case.needs {
-                    $0.affinity = 5
-                    $0.servedBy = servedBy
-                    $0.promptTokens = tokens
-                })
+            let needs = Case.needs {
+                $0.affinity = 5
+                $0.servedBy = servedBy
+            }
+            var loads = sites.loads
+            for index in loads.indices { loads[index].outlook = Outlook(newTokens: Double(tokens)) }
+            var random = SplitMix64(seed: 1)
+            return Choice().pick(sites, loads.span, for: needs, now: Case.at(1001), random: &random)
         }
         #expect(pick(20_000, sites[1].tag) == Choice.Picked(index: 1, reason: .affinity, hasRoom: true))
         #expect(pick(50, sites[1].tag)?.reason == .home)

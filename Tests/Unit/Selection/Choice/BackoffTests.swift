@@ -105,7 +105,7 @@ private typealias Case = ChoiceCase
 
     @Test func thePenaltyDecaysSlowly() {
         let liar = Case.site("liar", roundTrip: 0.01)
-        let honest = Case.site("honest", running: 5, roundTrip: 0.25)
+        let honest = Case.site("honest", roundTrip: 0.25)
         liar.load.firstByte.add(seconds: 3, promptTokens: 100, now: Case.at(1001))
         for seconds in [1001, 1060] { #expect(picks([liar, honest], at: Double(seconds)).allSatisfy { $0 == 1 }) }
         #expect(picks([liar, honest], at: 1900).contains(0))

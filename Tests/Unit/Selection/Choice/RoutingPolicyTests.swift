@@ -27,7 +27,7 @@ import Testing
 
     @Test func latencyTakesTheNearest() {
         let sites = [
-            Case.site("a", roundTrip: 0.08), Case.site("b", running: 8, roundTrip: 0.004), Case.site("c", roundTrip: 0.03),
+            Case.site("a", roundTrip: 0.08), Case.site("b", slots: 1, roundTrip: 0.004), Case.site("c", roundTrip: 0.03),
         ]
         for seed in UInt64(0)..<50 { #expect(pick(sites, .latency, seed: seed)?.index == 1) }
     }
