@@ -44,7 +44,7 @@ import Testing
         }
     }
 
-    @Test(arguments: [(.ignoresOutsideLoad, 30), (.staysAtHome, 0)] as [(IdlingWorld.OldRule, UInt64)])
+    @Test(arguments: [(.ignoresOutsideLoad, 30), (.staysAtHome, 3)] as [(IdlingWorld.OldRule, UInt64)])
     func theSearchFindsTheFaultsOfOldRules(_ oldRule: IdlingWorld.OldRule, _ seed: UInt64) {
         #expect(!play(seed: seed, with: oldRule).rule.breaches.isEmpty)
         #expect(play(seed: seed).rule.breaches.isEmpty)

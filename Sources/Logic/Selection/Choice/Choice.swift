@@ -148,7 +148,7 @@ extension Shortlist {
         let load = loads[index]
         var outlook = load.outlook(for: needs)
         if let keyed, keyed.index == index { outlook.newTokens *= keyed.isKnown ? 0 : Rules.Sites.guessedKeyShare }
-        var seconds = hasRoom(index) ? 0 : load.slotSeconds
+        var seconds = hasRoom(index) ? 0 : Rules.Cost.unreadWeight * load.slotSeconds
         // An idle site may read a beginning that many requests share, and so become of use to them.
         if outlook.crowd > 0 || needs.servedBy != 0, keyed?.index != index {
             seconds += Rules.Sites.rereadWeight * (mostCachedTokens - outlook.cachedTokens) / Rules.nominalSpeed

@@ -70,12 +70,12 @@ import Testing
     }
 
     @Test func aLongConversationQueuesAtItsCacheButNotInALongQueue() {
-        home.load.cache.serve(index.prompt("abcdefgh"))
+        home.load.cache.serve(index.prompt("abcdefghijkl"))
         home.load.set(slots: 10, running: 10, waiting: 0)
-        #expect(pick("abcdefgh|i") == Choice.Picked(index: 0, reason: .home, hasRoom: false))
+        #expect(pick("abcdefghijkl|m") == Choice.Picked(index: 0, reason: .home, hasRoom: false))
         #expect(pick("other")?.index == 1)
         home.load.set(slots: 10, running: 10, waiting: 50)
-        #expect(pick("abcdefgh|i")?.index == 1)
+        #expect(pick("abcdefghijkl|m")?.index == 1)
     }
 
     @Test func aLinkIsCrossedOnlyWithoutRoom() {
