@@ -63,7 +63,7 @@ package enum Rules {
 
     /// The cheapest site with a free slot wins. Home counts as cheaper, since moving a request spends others' GPUs and sends data away.
     enum Sites {
-        /// What another site must save, beyond this share of the requests at home.
+        /// What another site must save, and the share of the requests at home that counts.
         static let homeMarginSeconds = 0.2
         static let homeCrowdShare = 0.9
         /// So many requests at a server of home are no reason to leave.
@@ -78,7 +78,7 @@ package enum Rules {
         static let guessedKeyShare = 0.5
         /// The price of a site's last free slot, which its own users need. With n free slots it is divided by n.
         static let lastSlotSeconds = 4.0
-        /// A report of no free slot is believed for as long as its queue takes, and at least for this long. Then a request asks again, which costs a round trip.
+        /// A report of no free slot is believed for as long as its queue takes, and at least for this long. Then a request asks again.
         static let fullSeconds = 2.0
         /// Sites whose costs differ by less share the requests, so that nodes with the same reports do not all choose one.
         static let nearSeconds = 0.004
