@@ -2,7 +2,8 @@ import Gossip
 import Scaling
 import Selection
 
-/// Decides when each request of one model is sent, and to which of the node's servers. A single server is a pool of one.
+/// Decides when each request of one model is sent, and to which of the node's servers, or whether it leaves for another site.
+/// A single server is a pool of one.
 ///
 /// It performs no I/O and has no clock. Report each event, and then call `dispatch`. Call that also several times a second while
 /// requests wait, since some waits end with time. Times are in seconds. docs/internals/dispatcher.md explains the `Rules`.
@@ -41,6 +42,8 @@ package struct Dispatcher: Sendable {
         /// Nil while it has no slot.
         var grant: Grant?
         var isWaiting = false
+        /// Whether it has left the queue for another site.
+        var hasMoved = false
         /// Whether its server counts it as light.
         var isLight = false
     }
@@ -67,6 +70,7 @@ package struct Dispatcher: Sendable {
     /// By ticket.
     private var entries: [Entry?] = []
     private var freeTickets: [Ticket] = []
+    private var moves = Moves()
     private var bulkCount = 0
     /// The heavy requests of each user who has any.
     private var heavyCounts: [UInt64: Int] = [:]
@@ -88,8 +92,10 @@ package struct Dispatcher: Sendable {
         return reserve.admitsGuest(slots: slots, running: running, guests: runningGuests, now: now)
     }
 
-    /// Nil while the request waits, and if it has lost its place in a full queue.
+    /// Nil while the request waits, and if it has moved or has lost its place in a full queue.
     package func grant(of ticket: Ticket) -> Grant? { entries[ticket].flatMap { $0.isWaiting ? nil : $0.grant } }
+
+    package func hasMoved(_ ticket: Ticket) -> Bool { entries[ticket]?.hasMoved == true }
 
     // MARK: Requests
 
@@ -108,8 +114,9 @@ package struct Dispatcher: Sendable {
 
     /// Queues a request. In a full queue it takes the place of another, if that one's user has more. Both tickets stay valid.
     ///
+    /// - Parameter move: nil if it must stay at this site.
     /// - Returns: nil if there is no place for it.
-    package mutating func enqueue(_ request: DispatchRequest) -> (ticket: Ticket, displaced: Ticket?)? {
+    package mutating func enqueue(_ request: DispatchRequest, move: Move? = nil) -> (ticket: Ticket, displaced: Ticket?)? {
         var displaced: Ticket?
         // The limit counts the requests for which there is no slot.
         let limit = settings.queueLimit + (settings.countsPrompts ? max(slots - running, 0) : 0)
@@ -117,13 +124,16 @@ package struct Dispatcher: Sendable {
             guard let position = self[isGuest: request.isGuest].displaced(by: request) else { return nil }
             let loser = self[isGuest: request.isGuest].remove(at: position).ticket
             entries[loser]?.isWaiting = false
+            moves.remove(loser)
             displaced = loser
         }
         let ticket = register(request)
         entries[ticket]?.isWaiting = true
         var waiting = Waiting(ticket: ticket, request: request, dueAt: places.dueAt(of: request))
-        if request.lane == .light { waiting.lightTokens = places.leastNewTokens(of: request) }
+        let newTokens = places.leastNewTokens(of: request)
+        if request.lane == .light { waiting.lightTokens = newTokens }
         self[isGuest: request.isGuest].add(waiting)
+        if let move { moves.add(ticket, move, cachedTokens: Double(request.promptTokens) - newTokens) }
         return (ticket, displaced)
     }
 
@@ -172,6 +182,7 @@ package struct Dispatcher: Sendable {
     }
 
     private mutating func withdraw(_ ticket: Ticket, _ entry: Entry) {
+        moves.remove(ticket)
         returning.removeAll { $0.ticket == ticket }
         guard let position = self[isGuest: entry.isGuest].position(of: ticket, lane: entry.lane, turn: entry.turn) else {
             return
@@ -235,6 +246,20 @@ package struct Dispatcher: Sendable {
         return sent
     }
 
+    /// Whether to call `move` now.
+    package func awaitsOtherSites(now: Double) -> Bool { moves.isDue(now: now) }
+
+    /// Takes requests out of the queue for other sites that have room. Their entry nodes choose again. The tickets stay valid.
+    package mutating func move(to sites: [FreeSite], now: Double) -> [Ticket] {
+        let leaving = moves.take(for: sites, queued: queued, now: now)
+        for ticket in leaving {
+            if let entry = entries[ticket] { withdraw(ticket, entry) }
+            entries[ticket]?.isWaiting = false
+            entries[ticket]?.hasMoved = true
+        }
+        return leaving
+    }
+
     private mutating func confirmOverduePrompts(now: Double) {
         for index in places.all.indices where places.all[index].open > 0 && places.all[index].report == nil {
             places.all[index].window.confirmOverdue(now: now)
@@ -260,6 +285,7 @@ package struct Dispatcher: Sendable {
     private mutating func sendNext(isGuest: Bool, now: Double) -> Ticket? {
         guard let (position, found) = next(isGuest: isGuest, now: now) else { return nil }
         let waiting = self[isGuest: isGuest].remove(at: position, charging: found.cost)
+        moves.remove(waiting.ticket)
         send(waiting.ticket, waiting.request, found.placement, now: now)
         return waiting.ticket
     }

@@ -37,6 +37,7 @@ extension Forwarder {
         if status == 503, let reasonRange = connection.head.first(named: "meshnode-refused", in: connection.headBytes) {
             let reason = UnsafeRawBufferPointer(rebasing: connection.headBytes[reasonRange])
             if equalsFolded(reason, MeshWire.overQuota) { return .failed(await overQuota(connection, site: site)) }
+            request.attempt.hasMoved = request.attempt.isMovable && equalsFolded(reason, MeshWire.moved)
             let isStale = equalsFolded(reason, "not_running")
             // No gossip crosses a link, so such a refusal may be all that this node knows of the cause.
             let cause = site.contains(":") ? MeshWire.explanation(ofRefusal: String(decoding: reason, as: UTF8.self)) : nil

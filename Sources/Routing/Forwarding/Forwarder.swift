@@ -40,7 +40,7 @@ final class Forwarder: Sendable {
         request.inFlight.setTarget(to: candidate.node)
         let hadRoom = upstream.link.isFar && candidate.load.sample().free > 0
         candidate.load.recordStart(now: request.loop.now)
-        if queues { request.didQueue(in: state) } else { request.earlyHead?.expectsSlot(at: candidate.load) }
+        if queues { request.didQueue() } else { request.earlyHead?.expectsSlot(at: candidate.load) }
         var call = UpstreamCall(to: upstream, .peer(candidate, queues: queues))
         request.trackPrompt(in: candidate.load.cache)
         // Bulk waits at that node, and so holds up no other prompt.

@@ -68,9 +68,7 @@ enum RequestWriter {
             fixed: fixed)
         connection.field("Content-Length", length)
         let isHeldBack = length > expectAbove && !request.attempt.sendsAtOnce
-        // A request can move only while it is known to wait. A stream gets its `100 Continue` without asking.
-        let asksForSlot = request.attempt.movableWait != nil && !request.isStream
-        let expectsContinue = destination.server == nil && (isHeldBack || asksForSlot)
+        let expectsContinue = destination.server == nil && isHeldBack
         if expectsContinue { connection.field("Expect", "100-continue") }
         connection.endFields()
         guard !expectsContinue else { return .bodyAfterContinue }

@@ -40,16 +40,29 @@ extension LocalRunner {
     func queue(_ request: InferenceRequest, at model: LocalModel, _ queues: Bool, from entry: String) async -> Attempt? {
         var wanted = admissionRequest(of: request, at: model, queues: queues)
         wanted.dispatch.turn.weigh(site: entry, project: request.project, by: model.gate.settings.weights)
-        request.didQueue(in: state)
+        request.didQueue()
         defer { request.inFlight.isQueued = false }
         do throws(Gate.Refusal) {
-            let (admission, wait) = try await model.gate.enter(wanted, for: request.cancellation)
+            let (admission, wait) = try await model.gate.enter(
+                wanted, or: otherSites(for: request, at: model), for: request.cancellation)
             request.admission = admission
             request.note(wait)
             return nil
         } catch {
             return attempt(after: error, request, at: model, queues: queues)
         }
+    }
+
+    /// Nil if the request must stay here. Another node's request does not leave our federation on this node's word.
+    private func otherSites(for request: InferenceRequest, at model: LocalModel) -> Gate.OtherSites? {
+        guard request.attempt.isMovable else { return nil }
+        let candidates = { @Sendable [state, id = model.id] in state.view.routes[id]?.candidates ?? [] }
+        guard request.inFlight.peer == nil else {
+            let linked = candidates().filter { !$0.isOwn }.map(\.tag)
+            return Gate.OtherSites(barred: request.attempt.barredSites + linked, candidates: candidates)
+        }
+        let barred = state.choice.barredSites(among: candidates(), for: request.needs, now: request.loop.now)
+        return Gate.OtherSites(barred: barred, candidates: candidates)
     }
 
     /// Lets a request that has its slot wait for a server. Returns nil if it may go on.
@@ -83,6 +96,9 @@ extension LocalRunner {
                 .overloaded, status: 503, "\(model.id) is at capacity at site \(state.me.site)", retryAfterSeconds: seconds)
             failure.isAtCapacity = true
             return .failed(failure)
+        case .moved:
+            request.attempt.hasMoved = true
+            return .refused(retryAfterSeconds: seconds)
         case .full: return .refused(retryAfterSeconds: seconds)
         case .closed: return .failed(.stale("site \(state.me.site) has just released \(model.id)"))
         case .timedOut:

@@ -134,13 +134,17 @@ extension MeshPort {
             ? nil : await local.queue(request, at: model, queues, from: peer.siteName)
         if recorder.isTracing { request.trace?.queued(since: since, now: request.loop.now) }
         if let refused {
-            await refuse(exchange, model, withoutSlot: refused)
+            if request.attempt.hasMoved {
+                await refuse(exchange, model, MeshWire.moved.description)
+            } else {
+                await refuse(exchange, model, withoutSlot: refused)
+            }
             return false
         }
         let slot = Slot(of: model.gate, request.admission)
         if !isReadFirst, await !readWithSlot(exchange, model, into: request, queues: queues) { return false }
-        // The entry node keeps a stream alive from now on.
-        if queues, request.isStream { try? await exchange.sendContinue() }
+        // The entry node keeps a stream alive from now on, and times the server.
+        if queues, request.isStream || isReadFirst && request.attempt.isMovable { try? await exchange.sendContinue() }
         if !local.crashes.log.isEmpty(now: request.loop.now) { await local.crashes.recall(request) }
         let attempt = await local.run(request, model, slot, queues: queues) {
             // The head of a stream waits for its first event, and gets the load of that time.

@@ -51,8 +51,10 @@ struct AttemptState {
     var movesFingerprint = false
     /// Whether the request may leave a queue for another site.
     var isMovable = false
-    /// Set once such a request waits.
-    var movableWait: QueueWait?
+    /// At another node than its entry: the `Candidate.tag` of each site that it may not move to.
+    var barredSites: [UInt32] = []
+    /// Whether it has left a queue for another site.
+    var hasMoved = false
     /// Nil if the attempt is not hedged.
     var hedge: Hedge?
     /// An SSE comment that names the serving site, if the response head was already sent.
@@ -133,6 +135,13 @@ extension InferenceRequest {
         guard let prompt else { return }
         // A translation says that nothing was cached if its server has not said anything.
         inFlight.beginPrompt(cache().begin(prompt), mayInventZero: attempt.form.route.isTranslated)
+    }
+
+    /// Records that the request may now wait in a queue, here or at another node.
+    @inline(never)
+    func didQueue() {
+        inFlight.isQueued = true
+        earlyHead?.didQueue()
     }
 
     /// Records that another node has given a queued request its slot. It asks for the body of any other before that waits for a server.

@@ -30,6 +30,10 @@ extension PeerFields {
         request.patience = patience
         request.project = user?.project
         request.attempt.isContinuation = continues
+        if let barredSites, peer.federation == nil {
+            request.attempt.isMovable = true
+            request.attempt.barredSites = barredSites
+        }
         request.history = history
         if let filled { request.filledFields = filled }
         return request
@@ -40,6 +44,9 @@ extension PeerFields {
         connection.field("Meshnode-Admission", queues ? "queue" : "refuse")
         if request.priority != .interactive { connection.field("Meshnode-Priority", request.priority.rawValue) }
         if request.needs.isHeavy { connection.field("Meshnode-Lane", "heavy") }
+        if request.attempt.isMovable {
+            connection.field("Meshnode-Elsewhere", request.attempt.barredSites.reduce("any") { "\($0); not=\($1)" })
+        }
         if request.patience != .ordinary { connection.field("Meshnode-Wait", request.patience.rawValue) }
         connection.field("Meshnode-Tokens", tokens(request.needs.promptTokens, request.needs.answerTokens))
         if let left = secondsLeft(request.deadline, now: connection.stream.now) {

@@ -164,8 +164,8 @@ public final class Router: Sendable {
                     await forwarder.send(
                         request, to: upstream, routes.candidates[plan.index], queues: plan.queues, fields: withOrigin)
                 }
-            if request.attempt.movableWait != nil, let current = routesAfterMove(attempt, request, routes, &progress) {
-                routes = current
+            if request.attempt.hasMoved {
+                routes = routesAfterMove(request, routes, &progress)
                 continue
             }
             switch next(after: attempt, plan, request, routes, &progress) {
@@ -225,23 +225,22 @@ public final class Router: Sendable {
         let hedge = request.sink.isHeadCommitted ? nil : forwarder.hedge(request, step, routes, progress.attemptPlan)
         hedge?.swapReceipt(&progress.receipt)
         request.attempt.hedge = hedge
-        // To watch a queue at another node costs a round trip, which only pays if there is a second site.
-        let canWatch = hedge == nil && (candidate.isLocal || candidates.count > 1)
-        request.attempt.isMovable =
-            canWatch && request.priority == .interactive && QueueMove.isAllowed(request.needs, moves: progress.moves)
+        let mayMove = hedge == nil && candidate.isOwn && request.priority == .interactive
+        request.attempt.isMovable = mayMove && request.needs.mayMove(after: progress.moves)
+        if request.attempt.isMovable, !candidate.isLocal, candidates.count > 1 {
+            request.attempt.barredSites = state.choice.barredSites(among: candidates, for: request.needs, now: now)
+        }
         if case .local = routes.targets[step.index] { request.inFlight.setTarget(to: nil) }
         return Plan(
             index: step.index, choiceQueues: step.queues, queues: step.queues && request.mayWait, origin: origin,
             hedge: hedge, startedAt: now)
     }
 
-    /// Ends the watch over a queued attempt. If the request has left its queue for another site, returns the routes to choose from now.
+    /// Records that the request has left its queue for another site, and returns the routes to choose from now.
     @inline(never)
-    private func routesAfterMove(
-        _ attempt: Attempt, _ request: InferenceRequest, _ routes: ModelRoutes, _ progress: inout RequestProgress
-    ) -> ModelRoutes? {
-        guard let wait = request.attempt.movableWait.take(), QueueMover.of(request.worker, state).end(wait, after: attempt)
-        else { return nil }
+    private func routesAfterMove(_ request: InferenceRequest, _ routes: ModelRoutes, _ progress: inout RequestProgress)
+        -> ModelRoutes
+    {
         request.earlyHead?.attemptEnded()
         progress.receipt.ended(.moved, now: request.loop.now)
         progress.moves += 1

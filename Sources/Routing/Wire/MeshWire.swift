@@ -34,6 +34,8 @@ public enum MeshWire {
 
     /// The value of `Meshnode-Refused` for a request over a quota.
     static let overQuota: StaticString = "over_quota"
+    /// The same for a request that has left the queue, because another site has room.
+    static let moved: StaticString = "moved"
 
     static func equal(_ path: UnsafeRawBufferPointer, _ text: StaticString) -> Bool {
         guard let bytes = path.baseAddress, path.count == text.utf8CodeUnitCount else { return false }

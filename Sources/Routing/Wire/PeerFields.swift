@@ -38,6 +38,8 @@ struct PeerFields: Equatable {
     var asksToKeep = false
     /// Whether the user's residency forbids passing the request on to a hosted service.
     var mustStay = false
+    /// The `Candidate.tag` of each site that it may not move to; nil if it must stay in this node's queue.
+    var barredSites: [UInt32]?
     var history = AttemptHistory()
     var filled: FilledFields?
     /// The weights that must answer; nil for any.
@@ -47,7 +49,7 @@ struct PeerFields: Equatable {
 
     private enum Name: UInt8 {
         case model, requestID, user, admission, priority, tokens, deadline, identity, continues, keep, base, history, filled
-        case variant, wait, stay, lane
+        case variant, wait, stay, lane, elsewhere
 
         init?(_ text: UnsafeRawBufferPointer) {
             guard text.count > 9 else { return nil }
@@ -70,6 +72,7 @@ struct PeerFields: Equatable {
             case UInt8(ascii: "w"): self = .wait
             case UInt8(ascii: "s"): self = .stay
             case UInt8(ascii: "l"): self = .lane
+            case UInt8(ascii: "e"): self = .elsewhere
             default: return nil
             }
             guard equalsFolded(text, self.text) else { return nil }
@@ -94,6 +97,7 @@ struct PeerFields: Equatable {
             case .wait: "meshnode-wait"
             case .stay: "meshnode-stay"
             case .lane: "meshnode-lane"
+            case .elsewhere: "meshnode-elsewhere"
             }
         }
     }
@@ -118,6 +122,9 @@ struct PeerFields: Equatable {
         case .lane:
             guard MeshWire.equal(value, "heavy") else { throw invalid(name, "heavy") }
             isHeavy = true
+        case .elsewhere:
+            barredSites = Self.sites(value)
+            guard barredSites != nil else { throw invalid(name, "any, then ; not=N for each of at most 64 nodes") }
         case .model: model = try text(value, name)
         case .requestID: requestID = RequestID(utf8: try bounded(value, name))
         case .user: user = try text(value, name)
@@ -174,6 +181,18 @@ struct PeerFields: Equatable {
             filled = FilledFields(String(decoding: value, as: UTF8.self))
             guard filled != nil else { throw invalid(name, "names of fields, at most \(FilledFields.maxBytes) bytes") }
         }
+    }
+
+    private static func sites(_ value: UnsafeRawBufferPointer) -> [UInt32]? {
+        var reader = Digits(value)
+        guard reader.skip("any") else { return nil }
+        var tags: [UInt32] = []
+        while !reader.isAtEnd {
+            guard tags.count < Shortlist.maxCandidates, reader.skip("; not="), let tag = reader.number(upTo: Int(UInt32.max))
+            else { return nil }
+            tags.append(UInt32(tag))
+        }
+        return tags
     }
 
     private func text(_ value: UnsafeRawBufferPointer, _ name: Name) throws(PeerFieldError) -> String {

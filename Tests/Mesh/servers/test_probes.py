@@ -136,7 +136,7 @@ def test_the_only_servers_get_nothing_that_they_have_failed(tmp_path, server):
             assert_refused(node.ask(name="garbled"))
         assert not without_tools.generated + without_schemas.generated + garbled.generated
         # While only one server was probed, the site has offered less.
-        wait_for("each is served", lambda: sites.b.ask(**TOOLS).is_success and sites.b.ask(**SCHEMA).is_success, SECONDS)
+        wait_for("served", lambda: sites.b.ask(**TOOLS).is_success and sites.b.ask(**SCHEMA).is_success, SECONDS)
 
 
 def test_the_site_with_another_template_is_named(tmp_path, server):

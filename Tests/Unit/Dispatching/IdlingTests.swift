@@ -18,20 +18,12 @@ import Testing
         return first..<first + count
     }()
 
-    private func play(seed: UInt64, users: RandomUsers = RandomUsers(), with oldRule: IdlingWorld.OldRule? = nil)
-        -> IdlingWorld
-    {
-        var world = IdlingWorld(seed: seed, users: users, with: oldRule)
-        world.run()
-        return world
-    }
-
     @Test func noServerIdlesWhileRequestsWait() {
         for seed in Self.seeds.map(\.self) + Self.seedsThatFailed {
-            let world = play(seed: seed)
-            #expect(world.rule.checkedWaits > 0, "seed \(seed)")
-            #expect(world.rule.breaches.first == nil, "seed \(seed): \(RandomHistory(seed: seed))")
-            #expect(world.waitBreaches.first == nil, "seed \(seed): \(RandomHistory(seed: seed))")
+            let run = CheckedRun(seed: seed)
+            #expect(run.rule.checkedWaits > 0, "seed \(seed)")
+            #expect(run.rule.breaches.first == nil, "seed \(seed): \(RandomHistory(seed: seed))")
+            #expect(run.waitBreaches.first == nil, "seed \(seed): \(RandomHistory(seed: seed))")
         }
     }
 
@@ -39,14 +31,14 @@ import Testing
         for seed in Self.seeds.map(\.self) + Self.seedsThatStarved {
             let users = RandomUsers(seed: seed)
             #expect(
-                play(seed: seed, users: users).waitBreaches.first == nil,
+                CheckedRun(seed: seed, users: users).waitBreaches.first == nil,
                 "seed \(seed): \(users), \(RandomHistory(seed: seed))")
         }
     }
 
-    @Test(arguments: [(.ignoresOutsideLoad, 30), (.staysAtHome, 3)] as [(IdlingWorld.OldRule, UInt64)])
-    func theSearchFindsTheFaultsOfOldRules(_ oldRule: IdlingWorld.OldRule, _ seed: UInt64) {
-        #expect(!play(seed: seed, with: oldRule).rule.breaches.isEmpty)
-        #expect(play(seed: seed).rule.breaches.isEmpty)
+    @Test(arguments: [(.ignoresMetrics, 30), (.staysAtHome, 3)] as [(CheckedRun.Plant, UInt64)])
+    func theSearchFindsAPlantedFault(_ plant: CheckedRun.Plant, _ seed: UInt64) {
+        #expect(!CheckedRun(seed: seed, with: plant).rule.breaches.isEmpty)
+        #expect(CheckedRun(seed: seed).rule.breaches.isEmpty)
     }
 }

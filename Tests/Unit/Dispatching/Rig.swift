@@ -47,6 +47,7 @@ struct Rig {
 
     mutating func ask(
         _ name: String, _ lane: Lane = .light, user: UInt64 = 1, site: UInt64 = 0, tokens: Int = 10, text: String? = nil,
+        move: Move? = nil,
         _ configure: (inout DispatchRequest) -> Void = { _ in }
     ) {
         var request = DispatchRequest(lane: lane, turn: Turn(site: site, user: user))
@@ -60,7 +61,7 @@ struct Rig {
             remember(name, ticket, request)
             return didSend(ticket)
         }
-        guard let (ticket, displaced) = dispatcher.enqueue(request) else { return lost.append(name) }
+        guard let (ticket, displaced) = dispatcher.enqueue(request, move: move) else { return lost.append(name) }
         remember(name, ticket, request)
         if let loser = displaced.flatMap({ requests[$0]?.name }) {
             lost.append(loser)

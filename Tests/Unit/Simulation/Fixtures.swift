@@ -66,8 +66,8 @@ extension RoutingStudy {
 }
 
 /// A site that generates 100 tokens a second and prefills 1000.
-func site(slots: Int, slowdown: Double = 0, cacheTokens: Double = 0) -> InferenceSite {
-    InferenceSite(
+func site(slots: Int, slowdown: Double = 0, cacheTokens: Double = 0) -> StudyServer {
+    StudyServer(
         slots: slots, tokenSeconds: 0.01, prefillTokensPerSecond: 1000, slowdown: slowdown, memoryTokens: 10_000,
         cacheTokens: cacheTokens)
 }

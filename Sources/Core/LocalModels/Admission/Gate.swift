@@ -23,6 +23,8 @@ public final class Gate: Sendable {
         /// No slot came free in time.
         case timedOut
         case clientGone
+        /// Another site has room.
+        case moved
     }
 
     public let settings: Settings
@@ -183,13 +185,28 @@ public final class Gate: Sendable {
         package let cause: WaitCause
     }
 
+    /// The other sites for which a request may leave the queue.
+    package struct OtherSites: Sendable {
+        /// As in `Move`.
+        let barred: [UInt32]
+        /// Returns the model's candidates as they are now.
+        let candidates: @Sendable () -> [Candidate]
+
+        package init(barred: [UInt32], candidates: @escaping @Sendable () -> [Candidate]) {
+            self.barred = barred
+            self.candidates = candidates
+        }
+    }
+
     /// Takes a slot and a server after `tryEnter` has failed. The request waits until its deadline or the queue timeout.
-    package func enter(_ request: AdmissionRequest, for client: RequestCancellation) async throws(Refusal) -> (
-        admission: Admission, wait: Wait?
-    ) {
+    package func enter(_ request: AdmissionRequest, or others: OtherSites? = nil, for client: RequestCancellation)
+        async throws(Refusal) -> (
+            admission: Admission, wait: Wait?
+        )
+    {
         let startedAt = client.loop.now
         let waiter = OneShotWaiter()
-        switch update({ state, _ in step(request, waiter, &state, now: startedAt) }) {
+        switch update({ state, _ in step(request, others, waiter, &state, now: startedAt) }) {
         case .entered(let admission): return (admission, nil)
         case .refused(let refusal): throw refusal
         case .queued(let ticket, let cause):
@@ -229,7 +246,9 @@ public final class Gate: Sendable {
         case refused(Refusal)
     }
 
-    private func step(_ request: AdmissionRequest, _ waiter: OneShotWaiter, _ state: inout GateState, now: UInt64) -> Step {
+    private func step(
+        _ request: AdmissionRequest, _ others: OtherSites?, _ waiter: OneShotWaiter, _ state: inout GateState, now: UInt64
+    ) -> Step {
         func refuse(_ refusal: Refusal, _ state: inout GateState) -> Step {
             state.statistics.refused[refusal, default: 0] += 1
             return .refused(refusal)
@@ -242,8 +261,12 @@ public final class Gate: Sendable {
         if settings.rejectsLate, state.isLate(request, limit: limit, now: now) { return refuse(.late, &state) }
         if state.interactiveQueued == 0 { state.interactiveQueuedSince = now }
         let dispatch = dispatchRequest(request, now: now)
-        guard let (ticket, displaced) = state.dispatcher.enqueue(dispatch) else { return refuse(.queueFull, &state) }
+        let move = others.map { Move(barredSites: $0.barred, since: now.dispatchSeconds) }
+        guard let (ticket, displaced) = state.dispatcher.enqueue(dispatch, move: move) else {
+            return refuse(.queueFull, &state)
+        }
         if let displaced { state.waiters.removeValue(forKey: displaced)?.grant() }
+        if let others { state.candidates = others.candidates }
         state.waiters[ticket] = waiter
         return .queued(ticket, state.dispatcher.waitCause(of: dispatch, now: now.dispatchSeconds))
     }
@@ -255,7 +278,8 @@ public final class Gate: Sendable {
         let limit = request.waitLimit(written: settings.queueNanoseconds, now: client.loop.now)
         switch await waiter.wait(for: client, deadline: limit) {
         case .granted:
-            guard let grant = state.withLock({ $0.dispatcher.grant(of: ticket) }) else { throw .queueFull }
+            let (grant, hasMoved) = state.withLock { ($0.dispatcher.grant(of: ticket), $0.dispatcher.hasMoved(ticket)) }
+            guard let grant else { throw hasMoved ? .moved : .queueFull }
             return Admission(ticket: ticket, grant: grant)
         case .timedOut: throw request.isRow && !request.waitsForSlot ? .full : .timedOut
         case .clientGone: throw .clientGone
@@ -277,7 +301,8 @@ public final class Gate: Sendable {
 
     /// - Returns: whether requests still wait.
     private func tick() -> Bool {
-        update { state, _ in
+        for waiter in update({ state, now in state.moveToFreeSites(now: now) }) { waiter.grant() }
+        return state.withLock { state in
             state.isTicking = state.dispatcher.isAwaited
             return state.isTicking
         }

@@ -34,6 +34,8 @@ struct GateState {
     var waiters: [Dispatcher.Ticket: OneShotWaiter] = [:]
     /// The pollers that wait until the dispatcher needs them.
     var pollers: [ObjectIdentifier: OneShotWaiter] = [:]
+    /// Returns the model's candidates. Nil until a request has waited that may move.
+    var candidates: (@Sendable () -> [Candidate])?
     /// Whether a task lets the dispatcher look at the time.
     var isTicking = false
     var rate = ServiceRate()
@@ -116,6 +118,15 @@ struct GateState {
             pollers.removeAll(keepingCapacity: true)
         }
         return woken
+    }
+
+    /// Lets the dispatcher give requests to other sites.
+    ///
+    /// - Returns: their waits.
+    mutating func moveToFreeSites(now: UInt64) -> [OneShotWaiter] {
+        guard let candidates, dispatcher.awaitsOtherSites(now: now.dispatchSeconds) else { return [] }
+        let sites = candidates().compactMap { FreeSite($0, now: now) }
+        return dispatcher.move(to: sites, now: now.dispatchSeconds).compactMap { waiters.removeValue(forKey: $0) }
     }
 
     // MARK: Waiting

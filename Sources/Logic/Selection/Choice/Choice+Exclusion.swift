@@ -20,6 +20,16 @@ extension Choice {
         return skipReason(candidate.load.sample(), needs, now: now)
     }
 
+    /// The `Candidate.tag` of each candidate that a request may not move to, even if it is free.
+    package func barredSites(among candidates: [Candidate], for needs: RequestNeeds, now: UInt64) -> [UInt32] {
+        candidates.compactMap { candidate in
+            switch exclusion(of: candidate, for: needs, now: now, asIfRunning: true) {
+            case nil, .unreachable, .draining: nil
+            default: candidate.tag
+            }
+        }
+    }
+
     /// Why the variant cannot serve the request, whatever its state and that of its node.
     @inline(__always)
     public func mismatch(of candidate: Candidate, with needs: RequestNeeds) -> Exclusion? {
@@ -54,7 +64,7 @@ extension Choice {
     }
 
     /// Whether a candidate is in backoff after failures. After the backoff, one request at a time tests whether it has recovered.
-    func isInBackoff(_ load: LiveLoad.Sample, now: UInt64) -> Bool {
+    package func isInBackoff(_ load: LiveLoad.Sample, now: UInt64) -> Bool {
         guard load.failed != 0 else { return false }
         let backoff = Backoff(first: Rules.Avoidance.firstBackoff, limit: Rules.Avoidance.maxBackoff)
         if now &- load.failed < backoff.pause(afterFailures: load.failures) || load.failed > now {

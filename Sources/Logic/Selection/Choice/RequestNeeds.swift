@@ -48,6 +48,11 @@ public struct RequestNeeds: Sendable {
         if dtype != nil { self.dtype = dtype }
     }
 
+    /// Whether the request may leave a queue for another site.
+    ///
+    /// - Parameter moves: how often it has done so.
+    package func mayMove(after moves: Int) -> Bool { moves < Rules.Moves.maxCount && policy != .home && policy != .pinned }
+
     /// Requires a longer context than this candidate's, after its server rejected the prompt as too long.
     public mutating func requireLongerContext(than candidate: Candidate) {
         let maximum = 1 << 40

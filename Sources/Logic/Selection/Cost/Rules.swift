@@ -94,6 +94,17 @@ package enum Rules {
         static let lateHalfLifeSeconds = 20.0
     }
 
+    /// A waiting request leaves for another site that has room.
+    package enum Moves {
+        /// A shorter wait is no reason to send data to another site.
+        package static let minWaitSeconds = 2.0
+        package static let maxCount = 3
+        /// The queue is searched this often.
+        package static let intervalSeconds = 0.5
+        /// The room in a site's report is given away once in this time. An entry node may not have heard of it at first.
+        package static let reportSeconds = 5.0
+    }
+
     /// A site that has failed, or whose job ends before the request would, is used only if there is no other.
     enum Avoidance {
         /// In nanoseconds. It doubles with each further failure.

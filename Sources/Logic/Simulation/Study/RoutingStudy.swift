@@ -259,7 +259,7 @@ public struct StudyOutcome: Sendable, Equatable {
 extension RoutingStudy {
     /// Runs one policy on the sites and requests generated from a seed.
     public func run(_ placement: Placement, view: Double, seed: UInt64) -> StudyOutcome {
-        var world = StudyWorld(self, placement, view: view, seed: seed)
+        var world = StudyWorld(StudyInputs(self, seed: seed), placement, view: view, seed: seed)
         return world.run()
     }
 }

@@ -1,3 +1,4 @@
+import Dispatching
 import Gossip
 
 /// A scheduled event in a routing study.
@@ -7,15 +8,21 @@ struct StudyEvent: Comparable {
         /// A request has reached a site.
         case reach(site: Int, queues: Bool)
         /// The site's refusal has reached the entry node, with the site's load at that time.
-        case refusal(site: Int, StudyLoad)
+        case refusal(site: Int, StudyLoad, hasMoved: Bool = false)
         /// The response head has reached the entry node, with the site's load when it was sent.
         case head(site: Int, StudyLoad)
-        /// A site's server ends its current steps, unless that was rescheduled since.
-        case step(site: Int, serial: Int)
+        /// A server ends its current steps, unless that was rescheduled since.
+        case step(server: Int, serial: Int)
         /// The end of a response has reached the entry node.
         case end(site: Int)
         /// The entry node detects that a site has failed the request.
         case requestLost(site: Int, isUnreached: Bool)
+        /// A site checks its servers, or its dispatcher looks at the time and at their metrics.
+        case check(site: Int)
+        case tick(site: Int)
+        /// One of `StudyInputs.faults` begins.
+        case fault(Int)
+        case serverStart(server: Int)
         /// A site reports its load.
         case report(site: Int)
         case loadReceived(site: Int, StudyLoad)
@@ -51,4 +58,13 @@ struct StudyLoad {
 /// The state of a site's model as known to other sites.
 enum StudySiteStatus {
     case running, draining, starting, dead
+}
+
+/// What has happened to a request at its site, for those who check rules.
+enum StudyNote {
+    case queued(site: Int, Dispatcher.Ticket, DispatchRequest)
+    case sent(site: Int, Dispatcher.Ticket)
+    case left(site: Int, Dispatcher.Ticket)
+    /// Its server begins to read its prompt.
+    case began(request: Int, server: Int)
 }

@@ -5,6 +5,7 @@ import Gossip
 struct StudyInputs {
     /// A user's request.
     struct Request {
+        /// Infinite if it is sent when another has ended.
         var arrivedAt: Double
         var entry: Int
         var input: Double
@@ -14,10 +15,30 @@ struct StudyInputs {
         /// The conversation id; -1 for none.
         var conversation = -1
         var isCounted: Bool
+        /// The request that its client sends when this one has ended.
+        var next: Int?
+        /// Nil for a user who sends no other.
+        var user: UInt64?
+        var isRow = false
+        var isStream = true
+    }
+
+    /// What goes wrong at a site that keeps its model.
+    enum Fault {
+        /// A server does nothing for this long once it has its first request, as vLLM does while it compiles kernels.
+        case slowFirstAnswer(server: Int, seconds: Double)
+        case stall(server: Int, seconds: Double)
+        /// A server of a pool is away for this long. At time 0, it is one that joins later.
+        case outage(server: Int, seconds: Double)
+        /// Another client keeps a queue at a server.
+        case outsideLoad(server: Int, seconds: Double)
+        /// A site's node answers nobody, so that requests to it fail.
+        case siteStall(site: Int, seconds: Double)
     }
 
     let study: RoutingStudy
-    private(set) var sites: [InferenceSite] = []
+    /// A study has one at each site, which the other policies than `best` rely on.
+    private(set) var servers: [StudyServer] = []
     /// One-way seconds between sites.
     private(set) var paths: [[Double]] = []
     /// The mean length of an answer.
@@ -29,6 +50,21 @@ struct StudyInputs {
     private(set) var deaths: [Double?] = []
     /// When each site's jobs end, and when the next one serves.
     private(set) var jobs: [[(end: Double, start: Double)]] = []
+    var faults: [(at: Double, fault: Fault)] = []
+    var serversHaveMetrics = true
+
+    var sites: Range<Int> { paths.indices }
+
+    /// Given inputs, whose sites are all equally far apart. Requests with an arrival time come first, in its order.
+    init(_ study: RoutingStudy, servers: [StudyServer], requests: [Request]) {
+        self.study = study
+        self.servers = servers
+        self.requests = requests
+        let sites = 0...(servers.map(\.site).max() ?? 0)
+        paths = sites.map { from in sites.map { $0 == from ? 0 : study.roundTripSeconds.lowerBound / 2 } }
+        deaths = sites.map { _ in nil }
+        jobs = sites.map { _ in [] }
+    }
 
     init(_ study: RoutingStudy, seed: UInt64) {
         self.study = study
@@ -51,15 +87,16 @@ struct StudyInputs {
                 // Sizes are log-uniform.
                 let slots = exp(
                     log(group.slots.lowerBound) + random.unit() * log(group.slots.upperBound / group.slots.lowerBound))
-                sites.append(
-                    InferenceSite(
+                servers.append(
+                    StudyServer(
                         slots: max(1, Int(slots.rounded())), tokenSeconds: random.within(group.tokenSeconds),
                         prefillTokensPerSecond: random.within(group.prefillTokensPerSecond), slowdown: group.slowdown,
                         memoryTokens: group.memoryTokens, cacheTokens: group.cacheTokens))
+                servers[servers.count - 1].site = servers.count - 1
             }
         }
-        paths = Array(repeating: Array(repeating: 0, count: sites.count), count: sites.count)
-        for a in sites.indices {
+        paths = Array(repeating: Array(repeating: 0, count: servers.count), count: servers.count)
+        for a in sites {
             for b in 0..<a {
                 let path = random.within(study.roundTripSeconds) / 2
                 paths[a][b] = path
@@ -72,7 +109,7 @@ struct StudyInputs {
         deaths = Array(repeating: nil, count: sites.count)
         guard let model = study.deaths else { return }
         let count = Int((Double(sites.count) * model.share).rounded())
-        for site in random.pick(count, of: Array(sites.indices)) {
+        for site in random.pick(count, of: Array(sites)) {
             deaths[site] = model.atSeconds + random.unit() * model.withinSeconds
         }
     }
@@ -80,7 +117,7 @@ struct StudyInputs {
     private mutating func drawJobs(_ random: inout SeededGenerator) {
         jobs = Array(repeating: [], count: sites.count)
         guard let model = study.walltimes, let last = requests.last?.arrivedAt else { return }
-        for site in sites.indices {
+        for site in sites {
             // The first job is already partway through.
             var end = random.within(model.jobSeconds) * random.unit()
             while end < last {
@@ -101,9 +138,9 @@ struct StudyInputs {
         let input = lengths.reduce(0) { $0 + $1.input } / Double(total)
         let output = lengths.reduce(0) { $0 + $1.output } / Double(total)
         meanOutput = output
-        capacities = sites.map { $0.capacity(input: input, output: output) }
+        capacities = servers.map { $0.capacity(input: input, output: output) }
         // 2. Sample arrival times and entry sites. A site's demand is independent of its size.
-        var weights = sites.indices.map { 1 / pow(Double($0 + 1), study.skew) }
+        var weights = sites.map { 1 / pow(Double($0 + 1), study.skew) }
         weights.shuffle(using: &random)
         let rate = capacities.reduce(0, +) * study.load / weights.reduce(0, +)
         var arrivals = Arrivals(rates: weights.map { $0 * rate }, bursts: study.workload.bursts, &random)
@@ -127,7 +164,7 @@ struct StudyInputs {
         var gaps = jobs.map { $0[...] }
         requests = requests.filter { request in
             var availableCapacity = 0.0
-            for site in sites.indices where !isDead(site, at: request.arrivedAt) {
+            for site in sites where !isDead(site, at: request.arrivedAt) {
                 gaps[site] = gaps[site].drop { $0.start <= request.arrivedAt }
                 if let gap = gaps[site].first, gap.end <= request.arrivedAt { continue }
                 availableCapacity += capacities[site]
@@ -141,7 +178,7 @@ struct StudyInputs {
     /// Users whose own node is dead enter through another site's node.
     private func entry(_ site: Int, _ at: Double, _ random: inout SeededGenerator) -> Int {
         guard isDead(site, at: at) else { return site }
-        let alive = sites.indices.filter { !isDead($0, at: at) }
+        let alive = sites.filter { !isDead($0, at: at) }
         return alive.isEmpty ? site : alive[Int.random(in: alive.indices, using: &random)]
     }
 }

@@ -20,7 +20,7 @@ extension StudyWorld {
         var loads = candidates[entry].loads
         var needs = needs(of: request)
         if let prompt = requestProgress[request].prompt {
-            let home = dispatchers[entry].dispatcher.outlook(for: dispatchRequest(request), now: now)
+            let home = sites[entry].dispatcher.outlook(for: dispatchRequest(request), now: now)
             choice.addOutlooks(of: prompt, at: candidates[entry], home: home, for: &needs, &loads, now: routerTime(now))
         }
         guard
@@ -43,7 +43,7 @@ extension StudyWorld {
         case .best: return nil
         case .home:
             // A draining site still serves its own users.
-            return isEligible(entry, failed) || statuses[entry] == .draining ? entry : nil
+            return isEligible(entry, failed) || sites[entry].status == .draining ? entry : nil
         case .first: return sites.indices.first { isEligible($0, failed) }
         case .random: return weightedRandom(failed)
         case .roundRobin: return roundRobinChoice(failed)
@@ -57,7 +57,7 @@ extension StudyWorld {
 
     /// Whether a site is eligible, as far as is known.
     private func isEligible(_ site: Int, _ failed: UInt64) -> Bool {
-        statuses[site] == .running && failed & (1 << UInt64(site)) == 0
+        sites[site].status == .running && failed & (1 << UInt64(site)) == 0
     }
 
     /// A random site, weighted by capacity.
@@ -111,7 +111,7 @@ extension StudyWorld {
         var loads: [(site: Int, load: Double, slots: Double)] = []
         for site in sites.indices where isEligible(site, failed) {
             let load = views[entry][site].sample()
-            loads.append((site, Double(load.running + load.waiting), Double(sites[site].slots)))
+            loads.append((site, Double(load.running + load.waiting), Double(servers[site].slots)))
         }
         loads.sort { $0.load / $0.slots < $1.load / $1.slots }
         // The level to which the expected arrivals would fill the least loaded sites.
@@ -140,12 +140,12 @@ extension StudyWorld {
     /// Probes three sites, with results fresh except for the return trip, and picks the least loaded or nearest.
     private mutating func probingChoice(_ entry: Int, _ failed: UInt64) -> Int? {
         func load(_ site: Int) -> Double {
-            Double(sites[site].runningCount + sites[site].waitingCount) / Double(sites[site].slots)
+            Double(servers[site].runningCount + servers[site].waitingCount) / Double(servers[site].slots)
         }
         let probed = [weightedRandom(failed), weightedRandom(failed), weightedRandom(failed)].compactMap { $0 }
         // A dead site does not reply.
         return
-            (probed.filter { !sites[$0].isDown }.min { a, b in
+            (probed.filter { !servers[$0].isDown }.min { a, b in
                 // Compare saturated sites by load, and the others by distance.
                 let (loadA, loadB) = (load(a), load(b))
                 if loadA >= 1 || loadB >= 1 { return loadA < loadB }
@@ -156,7 +156,7 @@ extension StudyWorld {
     /// The fastest site among those that will complete the response. An oracle that let responses be aborted would shed their work and understate
     /// the waits.
     private func oracleChoice(_ request: Int, _ entry: Int, _ failed: UInt64) -> Int? {
-        var open = sites.indices.filter { !sites[$0].isDown && isEligible($0, failed) }
+        var open = sites.indices.filter { !servers[$0].isDown && isEligible($0, failed) }
         if study.walltimes != nil {
             let needs = needs(of: request)
             let lasting = open.filter { outlasts(needs, entry, $0) }
@@ -175,7 +175,7 @@ extension StudyWorld {
 
     /// The terms that nodes estimate, from the true state.
     private func cost(of request: StudyInputs.Request, at index: Int) -> Double {
-        let site = sites[index]
+        let site = servers[index]
         let slotSeconds =
             2 * inputs.paths[request.entry][index]
             + site.expectedWait(capacity: inputs.capacities[index], inTransit: inTransit[index])

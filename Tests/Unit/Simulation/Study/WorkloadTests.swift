@@ -63,7 +63,7 @@ import Testing
         let second = StudyInputs(study, seed: 4)
         #expect(first.requests.map(\.arrivedAt) == second.requests.map(\.arrivedAt))
         #expect(first.sites.map(\.slots) == second.sites.map(\.slots))
-        #expect(StudyInputs(study, seed: 5).sites.map(\.tokenSeconds) != first.sites.map(\.tokenSeconds))
+        #expect(StudyInputs(study, seed: 5).servers.map(\.tokenSeconds) != first.servers.map(\.tokenSeconds))
         // Adding site failures changes no other input.
         var dying = study
         dying.deaths = RoutingStudy.Deaths(share: 0.3, atSeconds: 1e6)

@@ -1,5 +1,5 @@
-/// A site's inference server, and the queue for its slots.
-struct InferenceSite {
+/// An inference server, and the queue for its slots.
+struct StudyServer {
     let slots: Int
     /// Seconds per token when nothing else is running.
     let tokenSeconds: Double
@@ -9,6 +9,16 @@ struct InferenceSite {
     private(set) var queue: [Int] = []
     private var queueStart = 0
     private(set) var isDown = false
+    var site = 0
+    /// It does nothing until this time, and for this long once it has its first request.
+    var stalledUntil = 0.0
+    var firstStallSeconds = 0.0
+    /// Another client keeps a queue there during this time.
+    var outsideLoad = 0.0..<0.0
+    /// Grows whenever it has written tokens.
+    var progress = 0.0
+    /// The serial number of its latest scheduled step.
+    var stepSerial = 0
 
     /// - Parameter slowdown: The relative increase in time per token when all slots are busy: 0.5 means 50 % longer.
     init(
@@ -51,7 +61,11 @@ struct InferenceSite {
     }
 
     /// Gives a request to the server. The caller must have checked for a free slot.
-    mutating func start(_ sequence: SteppingServer.Sequence, now: Double) { server.add(sequence, now: now) }
+    mutating func start(_ sequence: SteppingServer.Sequence, now: Double) {
+        server.add(sequence, now: now)
+        if firstStallSeconds > 0 { stalledUntil = max(stalledUntil, now + firstStallSeconds) }
+        firstStallSeconds = 0
+    }
 
     mutating func advance(to now: Double) -> [SteppingServer.Event] { server.advance(to: now) }
 
@@ -76,6 +90,7 @@ struct InferenceSite {
         isDown = true
         let lost = (server.running + server.waiting).map(\.request) + queue[queueStart...]
         server = SteppingServer(server.hardware)
+        stepSerial += 1
         queue = []
         queueStart = 0
         cache.removeAll()

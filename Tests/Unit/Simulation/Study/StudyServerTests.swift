@@ -2,13 +2,13 @@ import Testing
 
 @testable import Simulation
 
-extension InferenceSite {
+extension StudyServer {
     fileprivate mutating func start(_ request: Int) {
         start(SteppingServer.Sequence(request: request, promptTokens: 10, answerTokens: 1), now: 0)
     }
 }
 
-@Suite struct InferenceSiteTests {
+@Suite struct StudyServerTests {
     @Test("a request reads alone, and shares its writing with as many as the slots and the memory hold")
     func capacity() {
         #expect(site(slots: 1).capacity(input: 1000, output: 100) == 0.5)
