@@ -232,7 +232,7 @@ def peer_chat(line: Line, identity: Identity, **fields: str):
 
 def test_fields_that_a_node_writes(line: Line, identity: Identity):
     answer = peer_chat(line, identity, Meshnode_Priority="batch", Meshnode_Tokens="prompt=10; answer=20",
-                       Meshnode_Deadline="20.000", Meshnode_Later="unknown")
+                       Meshnode_Deadline="20.000", Meshnode_Elsewhere="any; not=7", Meshnode_Later="unknown")
     assert answer.status == 200, answer.text
 
 
@@ -243,6 +243,8 @@ def test_fields_that_a_node_writes(line: Line, identity: Identity):
     ("Meshnode_Tokens", "-5"), ("Meshnode_Tokens", "prompt=-5; answer=1"),
     ("Meshnode_Tokens", "prompt=99999999999999999999; answer=1"), ("Meshnode_Tokens", "prompt=1"),
     ("Meshnode_Lane", "first"), ("Meshnode_User", "u" * 2000), ("Meshnode_Model", "m" * 2000),
+    ("Meshnode_Elsewhere", "1"), ("Meshnode_Elsewhere", "any; not=4294967296"),
+    ("Meshnode_Elsewhere", "any" + "; not=1" * 65),
     # In other letters, so that it stands beside the one that is always sent.
     ("MESHNODE_ADMISSION", "queue"), ("MESHNODE_MODEL", CHAT_MODEL), ("MESHNODE_REQUEST_ID", "other"),
 ])

@@ -41,10 +41,10 @@ struct CheckedRun {
             case .queued(let site, let ticket, let request): waitRules[site].didQueue(request, as: ticket)
             case .sent(let site, let ticket): waitRules[site].didSend(ticket, now: world.now)
             case .left(let site, let ticket): waitRules[site].didLeave(ticket)
+            case .dispatched(let site): waitRules[site].checkRoom(at: world.sites[site].dispatcher, now: world.now)
             case .began(let request, let server): checkWait(of: request, at: server)
             }
         }
-        for site in world.sites.indices { waitRules[site].checkRoom(at: world.sites[site].dispatcher, now: world.now) }
         return true
     }
 

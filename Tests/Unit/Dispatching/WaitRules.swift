@@ -19,7 +19,6 @@ struct WaitRules {
 
     /// So many of a user's requests are tried at a time.
     private static let depth = 24
-    private static let tickSeconds = 0.1
     /// Caches are looked at again after this time.
     private static let sortSeconds = 1.0
 
@@ -53,8 +52,7 @@ struct WaitRules {
         for lane in [Lane.light, .heavy, .row] {
             let hasRoom = dispatcher.places.all.contains { $0.offer.isOpen && $0.obstacle(for: lane, now: now) == nil }
             guard hasRoom else { continue }
-            // The node looks at the time only so often.
-            for waiter in waiters.values where waiter.request.lane == lane && now > waiter.statedEnd + Self.tickSeconds {
+            for waiter in waiters.values where waiter.request.lane == lane && now > waiter.statedEnd {
                 let others = waiters.values.count { $0.request.turn.user == waiter.request.turn.user && now <= $0.statedEnd }
                 if others < Self.depth { breaches.append("a \(lane) request waits beside room at \(now)") }
             }

@@ -60,11 +60,13 @@ enum StudySiteStatus {
     case running, draining, starting, dead
 }
 
-/// What has happened to a request at its site, for those who check rules.
+/// What has happened at a site, for those who check rules.
 enum StudyNote {
     case queued(site: Int, Dispatcher.Ticket, DispatchRequest)
     case sent(site: Int, Dispatcher.Ticket)
     case left(site: Int, Dispatcher.Ticket)
-    /// Its server begins to read its prompt.
+    /// The site has sent all that it can.
+    case dispatched(site: Int)
+    /// A server begins to read a prompt.
     case began(request: Int, server: Int)
 }

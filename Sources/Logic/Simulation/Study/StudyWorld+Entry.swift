@@ -97,7 +97,7 @@ extension StudyWorld {
         finish(request)
         guard details.isCounted else { return }
         let (progress, path) = (requestProgress[request], inputs.paths[details.entry][site])
-        outcome.waits.append(progress.startedAt + path - progress.arrivedAt)
+        outcome.waits.append(progress.startedAt + path - progress.arrivedAt - progress.earlierSlotSeconds)
         outcome.firstTokens.append(progress.firstTokenAt + path - progress.arrivedAt)
         outcome.completions.append(now - progress.arrivedAt)
         if site != details.entry { outcome.awayFromHome += 1 }

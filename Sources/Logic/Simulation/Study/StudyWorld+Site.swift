@@ -78,8 +78,12 @@ extension StudyWorld {
 
     private mutating func enqueue(_ request: Int, at site: Int) {
         let wanted = dispatchRequest(request)
-        let mayMove = wanted.lane != .row && needs(of: request).mayMove(after: requestProgress[request].moves)
-        let move = mayMove ? Move(barredSites: [], since: now) : nil
+        let needs = needs(of: request)
+        var move: Move?
+        if wanted.lane != .row, needs.mayMove(after: requestProgress[request].moves) {
+            let known = candidates[inputs.requests[request].entry]
+            move = Move(barredSites: choice.barredSites(among: known, for: needs, now: routerTime(now)), since: now)
+        }
         guard let ticket = sites[site].dispatcher.enqueue(wanted, move: move)?.ticket else {
             preconditionFailure("the queue has a place for each request")
         }
@@ -109,6 +113,7 @@ extension StudyWorld {
             notes?.append(.sent(site: site, ticket))
             start(request, at: server)
         }
+        notes?.append(.dispatched(site: site))
         guard !sites[site].isTicking, sites[site].dispatcher.isAwaited || sites[site].dispatcher.mayNeedPolls else { return }
         sites[site].isTicking = true
         schedule(.tick(site: site), at: now + Rules.Window.pollSeconds)
@@ -121,6 +126,8 @@ extension StudyWorld {
             let free = candidates[site].compactMap { FreeSite($0, now: routerTime(now)) }
             for ticket in sites[site].dispatcher.move(to: free, now: now) {
                 guard let request = sites[site].requests[ticket] else { continue }
+                let progress = requestProgress[request]
+                if !progress.awaitsSlot { requestProgress[request].earlierSlotSeconds += now - progress.startedAt }
                 release(request, at: site)
                 tell(.refusal(site: site, load(of: site), hasMoved: true), about: request, from: site)
             }

@@ -13,6 +13,8 @@ struct StudyWorld {
         /// When its current attempt began, and when that got its slot.
         var sentAt = 0.0
         var startedAt = 0.0
+        /// How long it had a slot at sites that it has left. That is no wait for one.
+        var earlierSlotSeconds = 0.0
         var firstTokenAt = 0.0
         var cachedTokens = 0.0
         /// Set while the nodes' own policy places the request: its prompt, and that as the entry node and the serving node track it.

@@ -74,11 +74,13 @@ import Testing
         var study = RoutingStudy.small(load: 0.5)
         study.requests = 6000
         study.walltimes = RoutingStudy.Walltimes(jobSeconds: 120...300, startSeconds: 20...40, drainSeconds: 10)
-        let best = study.run(.best)
-        let random = study.run(.random)
-        #expect(random.interrupted > 30)
-        #expect(best.interrupted * 5 < random.interrupted, "\(best.interrupted) of \(random.interrupted)")
-        #expect(best.failures == 0)
+        // One run has too few interruptions to compare.
+        let best = (1...8).map { study.run(.best, seed: $0) }
+        let interrupted = best.reduce(0) { $0 + $1.interrupted }
+        let atRandom = (1...8).reduce(0) { $0 + study.run(.random, seed: $1).interrupted }
+        #expect(atRandom > 240)
+        #expect(interrupted * 5 < atRandom, "\(interrupted) of \(atRandom)")
+        #expect(best.allSatisfy { $0.failures == 0 })
     }
 
     @Test("conversations stay at the site that cached their prompt, and wait no longer than with random placement")

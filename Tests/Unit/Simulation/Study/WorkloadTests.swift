@@ -62,7 +62,7 @@ import Testing
         let first = StudyInputs(study, seed: 4)
         let second = StudyInputs(study, seed: 4)
         #expect(first.requests.map(\.arrivedAt) == second.requests.map(\.arrivedAt))
-        #expect(first.sites.map(\.slots) == second.sites.map(\.slots))
+        #expect(first.servers.map(\.slots) == second.servers.map(\.slots))
         #expect(StudyInputs(study, seed: 5).servers.map(\.tokenSeconds) != first.servers.map(\.tokenSeconds))
         // Adding site failures changes no other input.
         var dying = study
