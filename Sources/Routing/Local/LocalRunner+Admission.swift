@@ -90,7 +90,7 @@ extension LocalRunner {
         let seconds = model.gate.retryAfterSeconds
         switch refusal {
         case .queueFull, .late:
-            guard !queues, request.priority == .interactive else { fallthrough }
+            guard !queues, request.priority == .interactive else { return .refused(retryAfterSeconds: seconds) }
             // A plain refusal would contradict the free slots that the site reports, and count as its failure.
             var failure = RoutingFailure(
                 .overloaded, status: 503, "\(model.id) is at capacity at site \(state.me.site)", retryAfterSeconds: seconds)

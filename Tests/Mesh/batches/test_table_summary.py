@@ -136,13 +136,14 @@ def test_only_its_user_sees_the_prompt_until_it_is_deleted(node, end):
         for leap_seconds, status in [(86_500, 404), (0, 200)]:
             node.clock.set(leap_seconds)
             node.restart()
+            wait_for("the batches are read", lambda: node.client.get(summary).status_code != 503, SECONDS)
             assert node.client.get(summary).status_code == status
         node.kill()
         node.clock.set(86_500)
         node.clock.confirm(next(node.path.parent.rglob("clock.json")).parent)
         node.start()
     wait_for("the prompt is gone", lambda: not files_with_prompt(), SECONDS)
-    assert node.client.get(summary).status_code == 404
+    wait_for("the summary is gone", lambda: node.client.get(summary).status_code == 404, SECONDS)
 
 
 @pytest.mark.skipif(PROGRAM is None, reason="there is no chromium")

@@ -149,9 +149,10 @@ extension Shortlist {
         var outlook = load.outlook(for: needs)
         if let keyed, keyed.index == index { outlook.newTokens *= keyed.isKnown ? 0 : Rules.Sites.guessedKeyShare }
         var seconds = hasRoom(index) ? 0 : Rules.Cost.unreadWeight * load.slotSeconds
-        // An idle site may read a beginning that many requests share, and so become of use to them.
-        if outlook.crowd > 0 || needs.servedBy != 0, keyed?.index != index {
-            seconds += Rules.Sites.rereadWeight * (mostCachedTokens - outlook.cachedTokens) / Rules.nominalSpeed
+        // An idle site may relieve a busy one of a beginning that many requests share.
+        let relieves = outlook.crowd == 0 && !bestCache.isQuiet && needs.servedBy == 0
+        if !relieves, keyed?.index != index {
+            seconds += Rules.Sites.rereadWeight * (bestCache.cachedTokens - outlook.cachedTokens) / Rules.nominalSpeed
         }
         if index == home, needs.policy == .best { return seconds + outlook.secondsAsHome(isHeavy: needs.isHeavy) }
         // Sparing slots protects other requests, but `latency` optimizes only this one.

@@ -18,8 +18,8 @@ public struct Shortlist {
     /// The candidates of any of these masks that are believed to have a free slot.
     private(set) var withRoom: UInt64 = 0
     private(set) var home: Int?
-    /// The most that any eligible candidate has cached of the prompt.
-    private(set) var mostCachedTokens = 0.0
+    /// The outlook at the eligible candidate that has the most of the prompt cached.
+    private(set) var bestCache = Outlook(newTokens: 0)
     /// The candidate for the request's `prompt_cache_key`, and whether the key is known to have run there.
     private(set) var keyed: (index: Int, isKnown: Bool)?
 
@@ -46,7 +46,7 @@ public struct Shortlist {
             } else if choice.outlastsTypicalResponse(loads[index], needs, now: now) {
                 endingSoon |= bit
             }
-            mostCachedTokens = max(mostCachedTokens, loads[index].outlook?.cachedTokens ?? 0)
+            if let outlook = loads[index].outlook, outlook.cachedTokens > bestCache.cachedTokens { bestCache = outlook }
             if loads[index].hasRoom(now: now) { withRoom |= bit }
             if candidates.withUnretained(index, { $0.isOwn }) { own |= bit }
         }

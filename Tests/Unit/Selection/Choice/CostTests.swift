@@ -69,6 +69,12 @@ import Testing
         #expect(pick("abcdefghi", among: [near, far])?.index == expected)
     }
 
+    @Test func aDocumentStaysAtItsQuietSiteThoughHomeIsIdleAndFast() {
+        report(home, speed: 100_000)
+        far.load.cache.serve(index.prompt("abcd"))
+        #expect(pick("abcde")?.reason == .affinity)
+    }
+
     @Test func aLongConversationQueuesAtItsCacheButNotInALongQueue() {
         home.load.cache.serve(index.prompt("abcdefghijkl"))
         home.load.set(slots: 10, running: 10, waiting: 0)
