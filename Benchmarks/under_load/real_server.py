@@ -30,6 +30,8 @@ QUESTION_TOKENS = 30
 ANSWER_TOKENS = 16
 QUESTION_INTERVAL_SECONDS = 5
 QUESTIONS_ALONE = 4
+#: Those of the batch's first half minute.
+EARLY_QUESTIONS = 6
 #: Each is one token of the model.
 WORDS = "the of and to in is for on it as by at or an be we".split()
 
@@ -39,7 +41,7 @@ def request(draws: random.Random, prompt_tokens: int, is_stream: bool) -> dict[s
     return {**chat_body(texts, ANSWER_TOKENS, is_stream), "model": UPSTREAM_MODEL, "ignore_eos": True}
 
 
-async def chat_until(port: int, draws: random.Random, work: asyncio.Future[object]) -> Figures:
+async def chat_until(port: int, draws: random.Random, work: asyncio.Future[object]) -> list[Answer]:
     answers = []
     questions = []
     for number in itertools.count():
@@ -50,7 +52,7 @@ async def chat_until(port: int, draws: random.Random, work: asyncio.Future[objec
         body = request(draws, QUESTION_TOKENS, is_stream=True)
         questions.append(asyncio.create_task(ask(port, 1 + number % 8, body, answers[-1])))
     await asyncio.gather(*questions)
-    return summary(answers)
+    return answers
 
 
 async def perform(port: int, has_batches: bool, seed: str) -> Figures:
@@ -68,7 +70,9 @@ async def perform(port: int, has_batches: bool, seed: str) -> Figures:
         return round(time.monotonic() - began_at)
 
     batch = asyncio.ensure_future(time_rows())
-    return {"alone": alone, "beside": await chat_until(port, draws, batch), "batchSeconds": batch.result()}
+    beside = await chat_until(port, draws, batch)
+    return {"alone": summary(alone), "beside": summary(beside), "early": summary(beside[:EARLY_QUESTIONS]),
+            "late": summary(beside[EARLY_QUESTIONS:]), "batchSeconds": batch.result()}
 
 
 def measure_node(program: pathlib.Path, server_url: str, seed: str) -> Figures:

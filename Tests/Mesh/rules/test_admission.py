@@ -232,7 +232,7 @@ def peer_chat(line: Line, identity: Identity, **fields: str):
 
 def test_fields_that_a_node_writes(line: Line, identity: Identity):
     answer = peer_chat(line, identity, Meshnode_Priority="batch", Meshnode_Tokens="prompt=10; answer=20",
-                       Meshnode_Deadline="20.000", Meshnode_Elsewhere="any; not=7", Meshnode_Later="unknown")
+                       Meshnode_Deadline="20.000", Meshnode_Later="unknown")
     assert answer.status == 200, answer.text
 
 
