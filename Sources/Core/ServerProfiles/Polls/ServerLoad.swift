@@ -1,3 +1,4 @@
+import CLinux
 import Gossip
 import Transport
 
@@ -116,10 +117,16 @@ struct PrometheusGauges {
         _ text: [UInt8], names: Set<String>, countedLabels: [String: String] = [:], repeating: RepeatingRanks? = nil,
         memorySize: String? = nil
     ) {
-        let labels = countedLabels.map { Label(opening: Array("\($0)=\"".utf8), value: Array("\($1)\"".utf8)) }
+        let labels = countedLabels.map { Label(opening: "\($0)=\"", value: Array("\($1)\"".utf8)) }
         var countedRanks: [ArraySlice<UInt8>?: ArraySlice<UInt8>] = [:]
-        for line in text.split(separator: UInt8(ascii: "\n")) where line.first != UInt8(ascii: "#") {
+        // A page has hundreds of lines, and is read ten times a second. Most names are ruled out by their length.
+        let lengths = Set(names.map(\.utf8.count) + [memorySize?.utf8.count ?? 0])
+        var start = 0
+        while start < text.count {
+            let line = text[start..<(text[start...].position(of: "\n") ?? text.count)]
+            start = line.endIndex + 1
             let end = line.firstIndex { $0 == UInt8(ascii: "{") || $0 == UInt8(ascii: " ") } ?? line.endIndex
+            guard lengths.contains(end - line.startIndex) else { continue }
             let name = String(decoding: line[..<end], as: UTF8.self)
             if name == memorySize { memoryTokens += Self.memoryTokens(in: line) }
             guard names.contains(name), !labels.contains(where: { $0.differs(in: line) }),
@@ -146,15 +153,15 @@ struct PrometheusGauges {
     }
 
     private static func value(of label: String, in line: ArraySlice<UInt8>) -> ArraySlice<UInt8>? {
-        line.firstRange(of: Array("\(label)=\"".utf8)).map { line[$0.upperBound...].prefix { $0 != UInt8(ascii: "\"") } }
+        line.after("\(label)=\"")?.prefix { $0 != UInt8(ascii: "\"") }
     }
 
     private struct Label {
-        let opening: [UInt8]
+        let opening: String
         let value: [UInt8]
 
         func differs(in line: ArraySlice<UInt8>) -> Bool {
-            line.firstRange(of: opening).map { !line[$0.upperBound...].starts(with: value) } ?? false
+            line.after(opening)?.starts(with: value) == false
         }
     }
 
@@ -166,4 +173,21 @@ struct PrometheusGauges {
     func mean(_ name: String) -> Double? { sums[name].map { $0 / (seriesCounts[name] ?? 1) } }
 
     subscript(name: String) -> Int? { sums[name].map { Int(min(max($0, 0), 1e9)) } }
+}
+
+/// The standard library's search is not specialized for bytes, and takes many times longer.
+extension ArraySlice<UInt8> {
+    fileprivate func position(of word: String) -> Int? {
+        withUnsafeBytes { bytes in
+            guard let base = bytes.baseAddress, let found = memmem(base, bytes.count, word, word.utf8.count) else {
+                return nil
+            }
+            return startIndex + (UnsafeRawPointer(found) - base)
+        }
+    }
+
+    /// What follows the first occurrence of a word.
+    fileprivate func after(_ word: String) -> ArraySlice<UInt8>? {
+        position(of: word).map { self[($0 + word.utf8.count)...] }
+    }
 }
