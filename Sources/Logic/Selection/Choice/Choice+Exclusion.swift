@@ -20,11 +20,11 @@ extension Choice {
         return skipReason(candidate.load.sample(), needs, now: now)
     }
 
-    /// The `Candidate.tag` of each candidate that a request may not move to, even if it is free.
+    /// The `Candidate.tag` of each candidate that a request may not move to, even if it is free. What may end during the wait bars none.
     package func barredSites(among candidates: [Candidate], for needs: RequestNeeds, now: UInt64) -> [UInt32] {
         candidates.compactMap { candidate in
             switch exclusion(of: candidate, for: needs, now: now, asIfRunning: true) {
-            case nil, .unreachable, .draining: nil
+            case nil, .unreachable, .draining, .failedLately: nil
             default: candidate.tag
             }
         }
