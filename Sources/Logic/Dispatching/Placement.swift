@@ -18,6 +18,12 @@ struct Places: Sendable {
         var cost = Double.infinity
     }
 
+    /// The lowest values among the open servers, from which each one's are measured.
+    private struct Baseline {
+        var sentTokens: Double
+        var newTokens: Double
+    }
+
     /// Which of the servers that support a request are considered for it.
     private struct Filter {
         var admitsEjected = true
@@ -77,12 +83,12 @@ struct Places: Sendable {
             return .server(index: 0, cachedTokens: cachedTokens(of: request, at: 0), hasOther: false)
         }
         let filter = filter(for: request.needs, now: now)
-        let leastSent = leastSentTokens
+        let baseline = baseline(for: request)
         var best = Option()
         var ready = Option()
         var cause = WaitCause.slots
         for index in all.indices where admits(index, request.needs, filter, now: now) {
-            let option = option(index, for: request, leastSent: leastSent)
+            let option = option(index, for: request, baseline: baseline)
             let obstacle = obstacle(at: index, for: request.lane, now: now) ?? memoryObstacle(option, request, now: now)
             if option.cost < best.cost {
                 best = option
@@ -102,10 +108,10 @@ struct Places: Sendable {
     /// The server that a request would get if all had room.
     func cheapest(for request: borrowing DispatchRequest, now: Double) -> Int? {
         let filter = filter(for: request.needs, now: now)
-        let leastSent = leastSentTokens
+        let baseline = baseline(for: request)
         var best = Option()
         for index in all.indices where admits(index, request.needs, filter, now: now) {
-            let option = option(index, for: request, leastSent: leastSent)
+            let option = option(index, for: request, baseline: baseline)
             if option.cost < best.cost { best = option }
         }
         return best.index >= 0 ? best.index : nil
@@ -113,6 +119,10 @@ struct Places: Sendable {
 
     var leastSentTokens: Double {
         all.indices.reduce(.infinity) { all[$1].offer.isOpen ? min($0, all[$1].sentTokens) : $0 }
+    }
+
+    private func baseline(for request: borrowing DispatchRequest) -> Baseline {
+        Baseline(sentTokens: leastSentTokens, newTokens: leastNewTokens(of: request))
     }
 
     /// The tokens that a request may count on.
@@ -127,7 +137,7 @@ struct Places: Sendable {
 
     func passesBulk(_ lane: Lane) -> Bool { hasBulk && countsPrompts && lane == .light }
 
-    private func option(_ index: Int, for request: borrowing DispatchRequest, leastSent: Double) -> Option {
+    private func option(_ index: Int, for request: borrowing DispatchRequest, baseline: Baseline) -> Option {
         let cached = cachedTokens(of: request, at: index)
         // An expired prefix earns no wait and no early turn, but may still be there.
         let likelyCached = request.lane == .heavy ? cachedTokens(of: request, at: index, isContested: false) : cached
@@ -138,8 +148,12 @@ struct Places: Sendable {
             outlook.crowd = max(outlook.crowd, Rules.Share.laneRequests) + Rules.Share.laneStep * Double(index)
         }
         var cost = outlook.cost
-        // Idle servers take turns at new text, so that even a single client uses all their caches.
-        if outlook.crowd == 0 { cost += min(all[index].sentTokens - leastSent, outlook.newTokens) }
+        if outlook.crowd == 0 {
+            // Idle servers take turns at new text, so that even a single client uses all their caches.
+            cost += min(all[index].sentTokens - baseline.sentTokens, outlook.newTokens)
+        } else {
+            cost += Rules.Cost.rereadWeight * max(outlook.newTokens - baseline.newTokens, 0)
+        }
         return Option(index: index, cachedTokens: cached, cost: cost)
     }
 

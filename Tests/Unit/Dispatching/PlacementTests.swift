@@ -73,6 +73,20 @@ extension Rig {
         #expect(rig.caches[0].cachedTokens(of: rig.prompt("abc"), isContested: lane == .heavy) == cached)
     }
 
+    @Test func aTextIsNotReadAgainBecauseTwoOthersAreUnreadAtItsServer() {
+        var rig = Rig(servers: 2)
+        rig.offer(1) { $0.isOpen = false }
+        rig.serve("abcd")
+        rig.ask("others", tokens: 7000)
+        rig.offer(1) { _ in }
+        rig.ask("running")
+        rig.answer("running")
+        rig.ask("again", text: "abcde")
+        #expect(rig.server(of: "running") == 1 && rig.cause == .cache)
+        rig.answer("others")
+        #expect(rig.server(of: "again") == 0)
+    }
+
     @Test func besideBulkLightRequestsKeepToTheFirstServer() {
         var rig = Rig(servers: 3)
         rig.ask("bulk", .row)

@@ -148,11 +148,12 @@ extension Shortlist {
         let load = loads[index]
         var outlook = load.outlook(for: needs)
         if let keyed, keyed.index == index { outlook.newTokens *= keyed.isKnown ? 0 : Rules.Sites.guessedKeyShare }
-        var seconds = hasRoom(index) ? 0 : Rules.Cost.unreadWeight * load.slotSeconds
+        // A wait for a slot weighs as much as the reading that it may save.
+        var seconds = hasRoom(index) ? 0 : (1 + Rules.Cost.rereadWeight) * load.slotSeconds
         // An idle site may relieve a busy one of a beginning that many requests share.
         let relieves = outlook.crowd == 0 && !bestCache.isQuiet && needs.servedBy == 0
         if !relieves, keyed?.index != index {
-            seconds += Rules.Sites.rereadWeight * (bestCache.cachedTokens - outlook.cachedTokens) / Rules.nominalSpeed
+            seconds += Rules.Cost.rereadWeight * (bestCache.cachedTokens - outlook.cachedTokens) / Rules.nominalSpeed
         }
         if index == home, needs.policy == .best { return seconds + outlook.secondsAsHome(isHeavy: needs.isHeavy) }
         // Sparing slots protects other requests, but `latency` optimizes only this one.

@@ -55,6 +55,8 @@ package enum Rules {
         package static let outsidePromptTokens = 1000.0
         /// A token that waits at a server delays a request more than one of its own, which it would have to read anywhere.
         package static let unreadWeight = 3.0
+        /// Tokens that another place has cached count this many times more, since reading them again delays and evicts other prompts.
+        package static let rereadWeight = 4.0
         /// A request waits for a cache for this many times the nominal time that it saves.
         package static let cachePatience = 8.0
         /// How long it waits for a server with light requests, or for one at which other clients have a shorter queue.
@@ -72,8 +74,6 @@ package enum Rules {
         static let lightInterference = 0.1
         /// A measured speed counts up to this factor from the nominal one. A wrong one then keeps no site idle for long.
         static let maxSpeedFactor = 2.0
-        /// Tokens that another site has cached count this many times more, since reading them again delays and evicts other prompts.
-        static let rereadWeight = 2.0
         /// The site that all nodes guess for a `prompt_cache_key` is expected to read this share of the prompt.
         static let guessedKeyShare = 0.5
         /// The price of a site's last free slot, which its own users need. With n free slots it is divided by n.
