@@ -18,10 +18,14 @@ END = [chunk("!", "stop"), {"choices": [], "usage": USAGE}, "[DONE]"]
 LAST = {CHAT: "[DONE]", MESSAGES: "message_stop", RESPONSES: "response.completed"}
 
 
+def pair_with_one_slot(directory, queue_seconds):
+    return Pair(directory, {"timeouts": {"streamKeepAliveSeconds": 0.1}}, backend={"slots": 1},
+                model={"admission": {"queueSeconds": queue_seconds}, "capabilities": ["chat", "tools", "speech"]})
+
+
 @pytest.fixture(scope="module")
 def pair(tmp_path_factory):
-    with Pair(tmp_path_factory.mktemp("alive"), {"timeouts": {"streamKeepAliveSeconds": 0.1}}, backend={"slots": 1},
-              model={"admission": {"queueSeconds": 1}, "capabilities": ["chat", "tools", "speech"]}) as pair:
+    with pair_with_one_slot(tmp_path_factory.mktemp("alive"), queue_seconds=1) as pair:
         yield pair
 
 
@@ -101,10 +105,11 @@ def test_a_queued_stream_gets_its_real_status(pair, clients, way):
         assert "[DONE]" in rest_after_keep_alives(first, released)
 
 
-def test_a_stream_is_kept_alive_once_it_leaves_the_queue(pair):
+def test_a_stream_is_kept_alive_once_it_leaves_the_queue(tmp_path):
     first, second = threading.Event(), threading.Event()
     turns = iter([first, second])
-    with (pair.scripted(lambda handler, _: next(turns).wait(SECONDS) and handler.events(END)),
+    with (pair_with_one_slot(tmp_path, queue_seconds=SECONDS) as pair,
+          pair.scripted(lambda handler, _: next(turns).wait(SECONDS) and handler.events(END)),
           contextlib.ExitStack() as streams):
         streams.enter_context(pair.entry.stream("POST", CHAT, json=question(CHAT, stream=True)))
 
@@ -114,6 +119,7 @@ def test_a_stream_is_kept_alive_once_it_leaves_the_queue(pair):
 
         threading.Thread(target=release_when_queued, daemon=True).start()
         queued = streams.enter_context(pair.entry.stream("POST", CHAT, json=question(CHAT, stream=True)))
+        assert queued.status_code == 200, queued.read()
         assert "[DONE]" in rest_after_keep_alives(queued, second)
 
 
