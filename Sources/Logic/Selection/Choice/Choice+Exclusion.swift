@@ -20,7 +20,7 @@ extension Choice {
         return skipReason(candidate.load.sample(), needs, now: now)
     }
 
-    /// The `Candidate.tag` of each candidate that a request may not move to, even if it is free. What may end during the wait bars none.
+    /// The `Candidate.tag` of each candidate that a request may not move to, even if it is free. `FreeSite` checks its health at the move.
     package func barredSites(among candidates: [Candidate], for needs: RequestNeeds, now: UInt64) -> [UInt32] {
         candidates.compactMap { candidate in
             switch exclusion(of: candidate, for: needs, now: now, asIfRunning: true) {
