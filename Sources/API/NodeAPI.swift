@@ -67,6 +67,7 @@ package final class NodeAPI: Sendable {
     package let meshState: MeshState
     package let recorder: RequestRecorder
     package let peers: PeerClient
+    package let waiting: WaitingRequests
     /// Nil unless the node has the site's secret.
     package let replicas: Replicas?
     package let settings: Settings
@@ -126,12 +127,14 @@ package final class NodeAPI: Sendable {
         meshState = path.state
         recorder = path.recorder
         peers = path.peers
+        waiting = path.waiting
         self.memory = memory
         self.roots = roots
         advertisedURL = Snapshot(settings.apiURL)
         hasDataPolicy = settings.data != .none
         readiness = Readiness(meshState: meshState, expectsOthers: expectsOthers)
         entry = "\(meshState.me.site)/\(meshState.me.node)"
+        waiting.checkTerms(with: self)
     }
 
     /// The API's URL as clients see it, without a trailing slash.

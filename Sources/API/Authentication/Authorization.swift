@@ -109,14 +109,19 @@ extension NodeAPI {
 
     @inline(never)
     private func caller(of exchange: HTTPExchange, _ found: Authentication) throws(APIError) -> Caller {
+        let caller = try caller(from: found)
+        if let key = caller.key, !key.allows(clientAddress(exchange)) {
+            throw APIError(
+                403, type: "permission_error", code: "key_network_not_allowed",
+                "this key may not be used from your network address")
+        }
+        return caller
+    }
+
+    @inline(__always)
+    func caller(from found: Authentication) throws(APIError) -> Caller {
         switch found {
-        case .caller(let caller):
-            if let key = caller.key, !key.allows(clientAddress(exchange)) {
-                throw APIError(
-                    403, type: "permission_error", code: "key_network_not_allowed",
-                    "this key may not be used from your network address")
-            }
-            return caller
+        case .caller(let caller): return caller
         case .unknown:
             throw challenged(
                 APIError(

@@ -112,7 +112,7 @@ extension NodeAPI {
 
     /// A short limit is waited out, like a full server.
     private func refuseIfQuotaIsSpent(_ parsed: ParsedRequest, at routes: ModelRoutes, _ call: Call) async throws(APIError) {
-        let tokens = TokenEstimate(parsed.facts.scan, .responses, typicalOutputTokens: nil)
+        let tokens = RequestSize(parsed.facts.scan, .responses, at: routes).estimate(typicalOutputTokens: nil)
         do throws(APIError) {
             try await takeQuotas(call, model: routes.id, parent: routes.parent, project: parsed.draft.project, tokens)?
                 .settle(nil)

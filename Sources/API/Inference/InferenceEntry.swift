@@ -71,8 +71,7 @@ extension NodeAPI {
     struct Prepared {
         let request: InferenceRequest
         let routes: ModelRoutes
-        /// The estimated token usage.
-        let tokens: TokenEstimate
+        let size: RequestSize
         /// Set for a request for vectors until it is bound to a variant.
         let vectorName: String?
     }
@@ -128,18 +127,17 @@ extension NodeAPI {
     func dispatch(_ prepared: Prepared, _ call: Call) async throws(APIError) {
         if let name = prepared.vectorName { return try await dispatch(prepared, asVectorsOf: name, call) }
         let request = prepared.request
-        let prompt = request.needs.promptTokens
         // Take quotas last: they must be settled once taken, and the body may move while another node is queried.
-        let quotas =
-            hasQuotas(call)
-            ? try await takeQuotas(
-                call, model: prepared.routes.id, parent: prepared.routes.parent, project: request.project, prepared.tokens)
-            : nil
+        if hasQuotas(call) { try await claimQuotas(for: prepared, call) }
         call.isRouted = true
         if request.isStream { keepAlive(request, call) }
         let failure = await router.run(request, at: prepared.routes) { call.fields($0, origin: $1) }
-        if let quotas { settle(quotas, call, promptTokens: prompt) }
+        if request.quota != nil { request.settleQuota() }
         guard let failure else { return }
+        if let refusal = request.quota?.refusal {
+            call.quotas = refusal.appliedQuotas
+            throw APIError(refusal)
+        }
         if request.didFallBack { throw APIError(failure) }
         try await report(failure, call)
     }
@@ -147,11 +145,6 @@ extension NodeAPI {
     @inline(never)
     private func keepAlive(_ request: InferenceRequest, _ call: Call) {
         router.keepAlive(request) { call.fields($0, origin: $1) }
-    }
-
-    @inline(never)
-    private func settle(_ quotas: QuotaReservation, _ call: Call, promptTokens: Int) {
-        quotas.settle(call.inFlight.tokensUsed(prompt: promptTokens), cached: call.inFlight.tokenCount.cached)
     }
 
     /// Sends an error, and remembers it for the user if it ends an inference request that the router has not seen.
@@ -307,7 +300,7 @@ extension NodeAPI {
         request.isShared = call.isShared
         if recorder.recordsUsage || meshState.quotas?.isEmpty == false { request.requestUsageEvent(scan, bytes) }
         return Prepared(
-            request: request, routes: routes, tokens: TokenEstimate(scan, route, typicalOutputTokens: typicalTokens),
+            request: request, routes: routes, size: RequestSize(scan, route, at: routes),
             vectorName: route.makesVectors ? parsed.vectorName(in: call) : nil)
     }
 

@@ -214,7 +214,8 @@ package final class BackendsCapability: Capability {
         let jobIDs = Set(next.models.filter { $0.job != nil }.map(\.id))
         for model in added {
             guard let before = replaced[model.id] else { continue }
-            model.gate.succeed(before.gate)
+            let sharesServers = backends.servers.contains { model.runs(on: $0) && before.runs(on: $0) }
+            model.gate.succeed(before.gate, sharesServers: sharesServers || jobIDs.contains(model.id))
             if jobIDs.contains(model.id) { model.inheritJobs(from: before) }
         }
         // Stop tracking the starts of models that are no longer served.

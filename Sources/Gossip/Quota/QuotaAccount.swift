@@ -6,7 +6,7 @@ struct QuotaAccount: Sendable {
     private static let retryDivisor: UInt64 = 12
     /// Borrow ahead by the expected use in one window divided by this.
     private static let borrowAheadDivisor = 30.0
-    /// A node keeps its share divided by this, or its expected need if that is larger, and may lend the rest.
+    /// From other sites, a node keeps its share divided by this, or its expected need if that is larger, and may lend the rest.
     private static let reserveDivisor = 32
 
     private(set) var quota: Quota
@@ -23,6 +23,8 @@ struct QuotaAccount: Sendable {
     private(set) var membershipVersion: UInt64 = 0
     private var isLimitNew = false
     private(set) var taken = 0
+    /// The part of `taken` that exceeds a minute's limit. The next minutes pay it off.
+    private var debt = 0
     /// Usage in earlier windows, halved for each window of age.
     private var takenBefore = 0
     /// The latest window in which something was taken here; nil: none.
@@ -64,6 +66,7 @@ struct QuotaAccount: Sendable {
         if quota.limit != limit {
             quota.limit = limit
             isLimitNew = true
+            debt = 0
             emergencyShare = 0
             membershipVersion = 0
         }
@@ -75,7 +78,10 @@ struct QuotaAccount: Sendable {
         takenBefore = Self.decayed(max(taken, takenBefore / 2), windows: windowsPassed - 1)
         borrowers.begin(windowsPassed: windowsPassed)
         let known = leftWindows.move(from: use, to: current)
-        taken = known.taken
+        let paidOff = Double(windowsPassed - 1) * Double(limit)
+        let owed = Int(max(Double(debt) - paidOff, 0))
+        debt = max(owed - limit, 0)
+        taken = known.taken + owed
         borrowed = known.borrowed
         lent = known.lent + (isNext ? lentAhead : 0)
         (lentAhead, exhaustedUntil, membershipVersion) = (0, 0, 0)
@@ -109,11 +115,13 @@ struct QuotaAccount: Sendable {
     /// Adjusts the amount taken at `moment`. Has no effect if that window has ended.
     mutating func settle(_ difference: Int, takenAt moment: UInt64) {
         guard quota.key.window.number(at: moment) == window else { return }
-        taken = Self.clamped(taken + min(max(difference, -Self.maxAmount), Self.maxAmount))
+        let bounded = min(max(difference, -Self.maxAmount), Self.maxAmount)
+        taken = Self.clamped(taken + bounded)
+        if quota.key.window == .minute { debt = max(min(debt + bounded, taken - quota.limit), 0) }
     }
 
     func status(now: UInt64) -> QuotaStatus {
-        let end = quota.key.window.start(of: window &+ 1)
+        let end = quota.key.window.start(of: window &+ 1 &+ UInt64(debt / max(quota.limit, 1)))
         // Count what other nodes could still lend, unless they are known to be exhausted.
         let maximum = now < exhaustedUntil ? available : max(available, quota.limit - taken - lent)
         return QuotaStatus(
@@ -191,7 +199,8 @@ struct QuotaAccount: Sendable {
         let totalShare = isAhead ? next : share
         let fractionLeft = isAhead ? 1 : 1 - elapsed(now: now)
         let spare = isAhead ? next - lentAhead : min(available, share - lent)
-        let ownReserve = max(isAhead ? taken : likelyNeed(now: now), totalShare / Self.reserveDivisor)
+        let minReserve = requester.isOwnSite ? 0 : totalShare / Self.reserveDivisor
+        let ownReserve = max(isAhead ? taken : likelyNeed(now: now), minReserve)
         let reserved = borrowers.reserved(
             from: requester.site, of: totalShare - ownReserve, fractionLeft: fractionLeft, isAhead: isAhead)
         let room =

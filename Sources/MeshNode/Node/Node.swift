@@ -15,6 +15,7 @@ import NodeCore
 import NodeFolder
 import OperatingSystem
 import Replication
+import Routing
 import Schedulers
 import StateCommands
 import Storage
@@ -101,6 +102,7 @@ final class Node {
         replication = list.replication
         var registry = list.registry
         ports.register(in: &registry)
+        Ports.limit(api.waiting, by: configuration.limits)
         reloads.register(in: &registry)
         registry.problems.append { [uncertifiedHost] in
             guard let host = uncertifiedHost.current else { return [] }
@@ -112,7 +114,7 @@ final class Node {
         if changesFederation { list.jobs.cancelJobsOfFormerFederation() }
         for capability in capabilities { capability.start() }
         api.joinReplicas()
-        meshService = ports.openMesh(meshPort, securedBy: node.trust.serverTLS)
+        meshService = ports.openMesh(meshPort, of: api, securedBy: node.trust.serverTLS)
         // Clients wait, for a limited time, for the first poll of the node's own servers.
         let deadline = api.readiness.startedAt + (ports.sockets.areInherited ? Readiness.settlingNanoseconds : 1_000_000_000)
         ports.openAPI(server, of: api) {
@@ -263,6 +265,7 @@ final class Node {
         if next.log.level != configuration.log.level { log.level = LogLevel(next.log.level) }
         log.setFormat(isJSON: next.log.format == .json)
         for apply in steps { apply() }
+        Ports.limit(api.waiting, by: next.limits)
         configuration = next
         uncertifiedHost.replace(with: next.uncertifiedAPIHost)
         announceAddress()
@@ -320,6 +323,7 @@ final class Node {
         log.info("stopping: leaving the mesh, \(api.inFlightCount) requests in flight")
         environment.audit.record(.operator, actor: "\(environment.me)", subject: "node", detail: "stops: \(reason)")
         for capability in capabilities { capability.beginShutdown() }
+        api.waiting.beginStop(until: deadline, on: environment.workers)
         let (workers, mesh, hasLeft) = (environment.workers, mesh, Flag())
         // A replica's last requests still need its jobs' connections, and the callbacks that other replicas pass on.
         let spared = api.replicas == nil ? nil : meshService

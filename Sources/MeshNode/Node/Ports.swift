@@ -64,9 +64,14 @@ struct Ports: Sendable {
         }
     }
 
+    /// Keeps the waiting requests well below the connections, descriptors and memory, so that other requests always get through.
+    static func limit(_ waiting: WaitingRequests, by limits: LimitConfiguration) {
+        waiting.setCapacity(requests: limits.waitingCapacity, descriptors: Descriptors.forWaitingRequests)
+    }
+
     /// Starts accepting connections from other nodes.
-    func openMesh(_ port: MeshPort, securedBy tls: TLSSource) -> HTTPService {
-        let service = service(port, tls)
+    func openMesh(_ port: MeshPort, of api: NodeAPI, securedBy tls: TLSSource) -> HTTPService {
+        let service = service(port, tls, api.waiting)
         open([(sockets.mesh, service)], once: { true })
         return service
     }
@@ -86,7 +91,7 @@ struct Ports: Sendable {
             isServed: { $0.isLoopback && apiCertificate?.isSelfIssued == true }, refusal: PlainHTTPRefusal(api))
         func clients(_ handler: any HTTPHandler) -> HTTPService {
             service(
-                handler, apiCertificate?.source ?? TLSSource(nil), plainHTTP: plainHTTP,
+                handler, apiCertificate?.source ?? TLSSource(nil), api.waiting, plainHTTP: plainHTTP,
                 drainGrace: Self.drainGraceNanoseconds, admits: Self.admission(configuration))
         }
         let users: any HTTPHandler = sockets.admin.isEmpty ? server : UsersPort(server: server)
@@ -104,7 +109,7 @@ struct Ports: Sendable {
     }
 
     private func service(
-        _ handler: any HTTPHandler, _ secured: TLSSource, plainHTTP: PlainHTTPPolicy? = nil, drainGrace: UInt64 = 0,
+        _ handler: any HTTPHandler, _ secured: TLSSource, _ waiting: WaitingRequests, plainHTTP: PlainHTTPPolicy? = nil, drainGrace: UInt64 = 0,
         admits: (@Sendable (SocketAddress) -> Bool)? = nil
     ) -> HTTPService {
         var timeouts = HTTPServerTimeouts()
@@ -118,6 +123,7 @@ struct Ports: Sendable {
             handler: handler, securedBy: secured, plainHTTP: plainHTTP, timeouts: timeouts,
             maximumConnections: connectionLimit,
             memory: memory, admits: admits, isShared: { address in proxies.contains { $0.contains(address.host) } },
+            waitingCount: { waiting.count },
             onShortage: { [log = environment.log] in
                 log.finding(.descriptors).warnThrottled(
                     "descriptors",

@@ -14,6 +14,8 @@ public struct TransportError: Error, Equatable, Sendable, CustomStringConvertibl
         case unresponsive
         /// Cancelled locally: the client disconnected, another attempt won, or the process is shutting down.
         case cancelled
+        /// A request was taken out of its wait, to go elsewhere.
+        case moved
         /// An operator or the federation revoked the trust that the connection relied on.
         case revoked
         /// The HTTP proxy refused or failed to connect.
@@ -53,7 +55,7 @@ public struct TransportError: Error, Equatable, Sendable, CustomStringConvertibl
     /// Whether one side rejected the other, as opposed to the caller disconnecting or timing out before authentication.
     public var wasRejected: Bool {
         switch code {
-        case .handshakeCut, .connectionLost, .endOfStream, .timedOut, .congested, .unresponsive, .cancelled: false
+        case .handshakeCut, .connectionLost, .endOfStream, .timedOut, .congested, .unresponsive, .cancelled, .moved: false
         default: true
         }
     }
@@ -61,6 +63,6 @@ public struct TransportError: Error, Equatable, Sendable, CustomStringConvertibl
     static let endOfStream = TransportError(.endOfStream, "the peer closed the connection")
     /// A deadline passed.
     public static let timedOut = TransportError(.timedOut, "timed out")
-    static let cancelled = TransportError(.cancelled, "given up")
+    public static let cancelled = TransportError(.cancelled, "given up")
     static let connectionLost = TransportError(.connectionLost, "the connection was reset")
 }

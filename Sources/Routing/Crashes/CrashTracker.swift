@@ -108,7 +108,7 @@ final class CrashTracker: Sendable {
         guard server.isDown(for: model) else { return false }
         if request.attempt.hasTimedOut { return true }
         // An entry node that gave up now would take the request to another site, and never learn of this crash.
-        if request.inFlight.peer != nil { (request.sink as? HTTPExchange)?.sendEarlyHints() }
+        if request.inFlight.peer != nil { (request.sink as? HTTPExchange)?.send(.crashed) }
         // This comes before the wait, during which a suspect's turn may end.
         let now = request.loop.now
         let accused = server.suspects.withLock { $0.accused(ofCrashAfter: sentAt, now: now) }

@@ -16,6 +16,14 @@ enum Attempt {
 }
 
 extension Attempt {
+    /// Whether the client has got any of a response.
+    var hasResponded: Bool {
+        switch self {
+        case .answered, .interrupted, .broken: true
+        case .refused, .failed, .clientGone: false
+        }
+    }
+
     var isAdapted: Bool { if case .failed(let failure) = self { failure.isAdapted } else { false } }
 }
 

@@ -89,7 +89,7 @@ struct FirstByteTimer: Sendable {
     {
         let now = request.loop.now
         guard error.code == .timedOut, request.cancellation.attempts.0?.hasFailed != true else { throw error }
-        let mayRetry = state.retries.hasRetry(now: now)
+        let mayRetry = request.isWaiting || state.retries.hasRetry(now: now)
         if let failed = request.attempt.failedServers, let server = request.inFlight.server,
             request.attempt.model?.pool?.hasTrustedServer(besides: failed + [server]) == true
         {

@@ -16,6 +16,9 @@ extension Forwarder {
     ) -> Attempt? {
         request.cancellation.attempts.0 = nil
         connection.stream.close()
+        // A node of version 0.5 does not say that a request waits.
+        let hasOnlyWaited = request.isWaiting || request.inFlight.isQueued
+        waiting.end(request)
         let isStale = connection.isReused && !call.needsFreshConnection
         let isEvicted = call.wasSentToServer && request.inFlight.wasEvicted
         let isUnresponsive = error.code == .unresponsive
@@ -30,9 +33,11 @@ extension Forwarder {
         }
         if error.code == .timedOut, !request.isAbandoned, request.loop.now < request.deadline {
             request.attempt.hasTimedOut = true
-            return .failed(timer.timeoutFailure(wait, site: site(of: call), now: request.loop.now))
+            var failure = timer.timeoutFailure(wait, site: site(of: call), now: request.loop.now)
+            failure.isUnreached = hasOnlyWaited
+            return .failed(failure)
         }
-        return failed(error, call, request, isUnreached: isUnresponsive)
+        return failed(error, call, request, isUnreached: isUnresponsive || hasOnlyWaited)
     }
 
     /// The failure of a connection to a peer or to a server. A server's address is for this site's operators alone.
@@ -200,6 +205,7 @@ extension Forwarder {
         }
         var failure = RoutingFailure(error, cause, site: site)
         if request.attempt.isServerDown { failure.isServerDown = true }
+        if request.attempt.isServerUnreached { failure.isUnreached = true }
         // The first site has accepted this request, so one that rejects its continuation speaks only for itself.
         let continues = request.partialResponse?.isHeadSent == true
         if continues { failure.isSpecificToSite = true }

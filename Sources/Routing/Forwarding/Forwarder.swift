@@ -11,6 +11,7 @@ final class Forwarder: Sendable {
     let timer: FirstByteTimer
     let judge: AttemptJudge
     let crashes: CrashTracker
+    let waiting: WaitingRequests
     private let recorder: RequestRecorder
     private let peers: PeerClient
     private let headers: HeaderForwarding
@@ -19,8 +20,9 @@ final class Forwarder: Sendable {
 
     init(
         state: MeshState, timer: FirstByteTimer, judge: AttemptJudge, crashes: CrashTracker, recorder: RequestRecorder,
-        peers: PeerClient, headers: HeaderForwarding, cacheSecret: [UInt8]
+        peers: PeerClient, headers: HeaderForwarding, waiting: WaitingRequests, cacheSecret: [UInt8]
     ) {
+        self.waiting = waiting
         self.state = state
         self.timer = timer
         self.judge = judge
@@ -49,6 +51,7 @@ final class Forwarder: Sendable {
         }
         defer {
             request.inFlight.isQueued = false
+            waiting.end(request)
             request.inFlight.endPrompt()
             candidate.load.ended(reported: call.isLoadReported)
         }
@@ -87,6 +90,7 @@ final class Forwarder: Sendable {
             let status: Int
             do throws(TransportError) {
                 let remainder = try write(request, to: connection, &call)
+                if remainder != .bodyAfterContinue { request.didStart() }
                 if request.attempt.hedge == nil, remainder == .nothing {
                     if !connection.stream.flushSoon() { try await connection.stream.flush() }
                     status = try await readHead(connection, stopAtContinue: false, wait, of: request)
@@ -101,6 +105,7 @@ final class Forwarder: Sendable {
                 guard let attempt = closeFailedConnection(connection, error, request, &call, wait) else { continue }
                 return attempt
             }
+            waiting.end(request)
             if let transfer = request.attempt.transfer, await isMiss(transfer, status, connection, request) { continue }
             if status >= 400, let server = call.destination.server {
                 switch await handleAccessError(status, connection, server, request, &call, fields: fields) {
@@ -123,9 +128,12 @@ final class Forwarder: Sendable {
 
     @inline(never)
     private func dial(_ request: InferenceRequest, _ call: inout UpstreamCall) async -> Dialed {
+        let isToPeer = call.destination.server == nil
         // Where another site could answer, a handshake gets as long as a request's acknowledgment.
-        let isImpatient = request.attempt.hasAlternative && call.destination.server == nil
+        let isImpatient = request.attempt.hasAlternative && isToPeer
         let deadline = min(request.deadline, isImpatient ? request.loop.now &+ Acknowledgment.nanoseconds : .max)
+        if isToPeer { waiting.begin(request, at: .connection) }
+        defer { waiting.end(request) }
         while true {
             do throws(TransportError) {
                 return .connected(
@@ -194,8 +202,12 @@ final class Forwarder: Sendable {
             case .second(let flight): return .ended(await continueSecondAttempt(with: flight, request, fields: fields))
             }
         }
-        let status = try await readHead(connection, stopAtContinue: remainder == .bodyAfterContinue, wait, of: request)
-        guard remainder == .bodyAfterContinue, status == 100 else { return .status(status) }
+        let isHeldBack = remainder == .bodyAfterContinue
+        if isHeldBack, destination.queues { waiting.begin(request, at: .peer(hasBody: false)) }
+        let status = try await readHead(connection, stopAtContinue: isHeldBack, wait, of: request)
+        guard isHeldBack, status == 100 else { return .status(status) }
+        guard await waiting.leave(request) else { throw request.cancellation.reason ?? .cancelled }
+        request.didStart()
         try await RequestWriter.send(.body, of: request, to: connection, destination)
         return .status(try await readHead(connection, stopAtContinue: false, wait, of: request))
     }
@@ -300,13 +312,16 @@ final class Forwarder: Sendable {
             do throws(TransportError) {
                 let status = try await connection.readHead(stopAtContinue: true, deadline: deadline)
                 guard status < 200 else { return status }
-                guard status == 100 else {
-                    deadline = max(deadline, timer.deadlineAfterCrash(wait, of: request))
-                    continue
+                switch HTTPExchange.Notice(rawValue: status) {
+                case .crashed: deadline = max(deadline, timer.deadlineAfterCrash(wait, of: request))
+                case .waiting: if request.attempt.model == nil { waiting.begin(request, at: .peer(hasBody: !stopAtContinue)) }
+                case nil:
+                    // A node says `100 Continue` once a request has its slot.
+                    request.didGetSlotAtPeer()
+                    if stopAtContinue { return status }
+                    waiting.end(request)
+                    request.didStart()
                 }
-                // A node says so once a request has its slot.
-                request.didGetSlotAtPeer()
-                if stopAtContinue { return status }
             } catch { deadline = try timer.extend(wait, of: request, after: error) }
         }
     }

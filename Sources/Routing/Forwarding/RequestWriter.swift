@@ -67,7 +67,9 @@ enum RequestWriter {
             of: request.inFlight.client, isForm: request.route.isForm, to: connection, request.trace, headers, receiver,
             fixed: fixed)
         connection.field("Content-Length", length)
-        let isHeldBack = length > expectAbove && !request.attempt.sendsAtOnce
+        // A request reserves its quota when it leaves the queue. That costs a round trip, which only an answer's time outweighs.
+        let awaitsQuota = destination.queues && request.quota?.applies == true && request.route.generatesText
+        let isHeldBack = awaitsQuota || length > expectAbove && !request.attempt.sendsAtOnce
         let expectsContinue = destination.server == nil && isHeldBack
         if expectsContinue { connection.field("Expect", "100-continue") }
         connection.endFields()

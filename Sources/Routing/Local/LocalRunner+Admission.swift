@@ -41,14 +41,24 @@ extension LocalRunner {
         var wanted = admissionRequest(of: request, at: model, queues: queues)
         wanted.dispatch.turn.weigh(site: entry, project: request.project, by: model.gate.settings.weights)
         request.didQueue()
-        defer { request.inFlight.isQueued = false }
+        defer {
+            request.inFlight.isQueued = false
+            waiting.end(request)
+        }
         do throws(Gate.Refusal) {
-            let (admission, wait) = try await model.gate.enter(
-                wanted, or: otherSites(for: request, at: model), for: request.cancellation)
+            let others = otherSites(for: request, at: model)
+            let (admission, wait) = try await model.gate.enter(wanted, or: others, for: request.cancellation) {
+                waiting.begin(request, at: .gate(model.gate, model.served))
+            }
+            guard await waiting.leave(request) else {
+                _ = Slot(of: model.gate, admission)
+                return request.inFlight.cancelledAttempt()
+            }
             request.admission = admission
             request.note(wait)
             return nil
         } catch {
+            if request.cancellation.reason != nil { return request.inFlight.cancelledAttempt() }
             return attempt(after: error, request, at: model, queues: queues)
         }
     }
@@ -92,10 +102,7 @@ extension LocalRunner {
         case .queueFull, .late:
             guard !queues, request.priority == .interactive else { return .refused(retryAfterSeconds: seconds) }
             // A plain refusal would contradict the free slots that the site reports, and count as its failure.
-            var failure = RoutingFailure(
-                .overloaded, status: 503, "\(model.id) is at capacity at site \(state.me.site)", retryAfterSeconds: seconds)
-            failure.isAtCapacity = true
-            return .failed(failure)
+            return .failed(.noPlace("\(model.id) is at capacity at site \(state.me.site)", retryAfterSeconds: seconds))
         case .moved:
             request.attempt.hasMoved = true
             return .refused(retryAfterSeconds: seconds)
@@ -144,12 +151,23 @@ extension InferenceRequest {
 
     /// Tells the user how long the request has waited at this node, and why.
     @inline(__always)
-    func reportWait(to sink: any ResponseSink) { if let wait = attempt.wait { sink.field("X-Mesh-Wait", text(of: wait)) } }
+    func reportWait(to sink: any ResponseSink) {
+        if let quota { reportWait(for: quota, to: sink) }
+        if let wait = attempt.wait { sink.field("X-Mesh-Wait", text(of: wait)) }
+    }
 
     @inline(never)
-    private func text(of wait: Gate.Wait) -> String {
-        let tenths = Int(wait.seconds * 10)
-        return "seconds=\(tenths / 10).\(tenths % 10); cause=\(wait.cause.rawValue); lane=\(lane.rawValue)"
+    private func reportWait(for quota: QuotaClaim, to sink: any ResponseSink) {
+        let seconds = quota.waitedNanoseconds.dispatchSeconds
+        if seconds >= Self.minReportedWait { sink.field("X-Mesh-Wait", text(seconds: seconds, cause: "quota")) }
+    }
+
+    private func text(of wait: Gate.Wait) -> String { text(seconds: wait.seconds, cause: wait.cause.rawValue) }
+
+    @inline(never)
+    private func text(seconds: Double, cause: String) -> String {
+        let tenths = Int(seconds * 10)
+        return "seconds=\(tenths / 10).\(tenths % 10); cause=\(cause); lane=\(lane.rawValue)"
     }
 }
 

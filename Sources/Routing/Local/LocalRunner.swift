@@ -15,6 +15,7 @@ import Transport
 public final class LocalRunner: Sendable {
     let state: MeshState
     let crashes: CrashTracker
+    let waiting: WaitingRequests
     private let recorder: RequestRecorder
     private let forwarder: Forwarder
     private let tasks: TaskRunner
@@ -30,6 +31,7 @@ public final class LocalRunner: Sendable {
         self.crashes = crashes
         self.recorder = recorder
         self.forwarder = forwarder
+        waiting = forwarder.waiting
         self.tasks = tasks
         self.cacheSecret = cacheSecret
     }
@@ -83,6 +85,7 @@ public final class LocalRunner: Sendable {
             return refusal
         }
         request.attempt.model = model
+        request.didStart()
         if !request.removals.isEmpty { request.attempt.form.removals = request.removals }
         request.protectCache(of: model, by: model.cacheProtection(of: served), at: state.me, secret: cacheSecret)
         request.attempt.parameters = recorder.parameters(of: request)

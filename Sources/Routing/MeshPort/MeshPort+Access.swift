@@ -24,32 +24,47 @@ extension MeshPort {
         _ exchange: HTTPExchange, to model: LocalModel, from peer: NodeID, link: LinkedFederation? = nil,
         mustStay: Bool = false
     ) async -> Admission {
-        let served = model.served
-        let nowSeconds = wallSeconds()
         let user: RequestUser?
         do throws(IdentityRefusal) {
-            if served.variant.highAssurance {
-                throw IdentityRefusal.highAssurance(api: state.view.mesh[state.me]?.identity?.api)
-            }
-            user = try identify(exchange, peer, nowSeconds)
+            try checkAssurance(of: model)
+            user = try identify(exchange, peer, wallSeconds())
         } catch {
-            state.counters.identitiesRefused.increment()
-            refusals(peer, "\(error.code) for the model \(model.id): \(error.message)")
-            await forbid(exchange, error.status, type: error.type, code: error.code, "\(model.id): \(error.message)")
+            await refuse(exchange, peer, error, at: model)
             return .rejected
         }
+        return await permits(exchange, user, to: model, from: peer, link: link, mustStay: mustStay) ? .admitted(user) : .rejected
+    }
+
+    func checkAssurance(of model: LocalModel) throws(IdentityRefusal) {
+        if model.served.variant.highAssurance { throw .highAssurance(api: state.view.mesh[state.me]?.identity?.api) }
+    }
+
+    @inline(never)
+    func refuse(_ exchange: HTTPExchange, _ peer: NodeID, _ error: IdentityRefusal, at model: LocalModel) async {
+        state.counters.identitiesRefused.increment()
+        refusals(peer, "\(error.code) for the model \(model.id): \(error.message)")
+        await forbid(exchange, error.status, type: error.type, code: error.code, "\(model.id): \(error.message)")
+    }
+
+    /// Applies the access and data policies to a verified user. Returns false if the request was refused.
+    @inline(__always)
+    func permits(
+        _ exchange: HTTPExchange, _ user: RequestUser?, to model: LocalModel, from peer: NodeID, link: LinkedFederation?,
+        mustStay: Bool
+    ) async -> Bool {
+        let served = model.served
         let rules = link?.rule.map { served.variant.access + [$0] } ?? served.variant.access
-        if !rules.isEmpty, let refusal = rules.refusal(of: user?.identity, nowSeconds: nowSeconds) {
+        if !rules.isEmpty, let refusal = rules.refusal(of: user?.identity, nowSeconds: wallSeconds()) {
             refusals(peer, "a user of the model \(model.id): \(refusal)")
             await forbid(exchange, .forbidden, "\(model.id) is not available to you: \(refusal)")
-            return .rejected
+            return false
         }
         if let refusal = dataRefusal(exchange, served, from: peer, mustStay: mustStay) {
             refusals(peer, "data for the model \(model.id): \(refusal)")
             await forbid(exchange, .dataPolicy, "\(model.id) at site \(state.me.site): \(refusal)")
-            return .rejected
+            return false
         }
-        return .admitted(user)
+        return true
     }
 
     /// Verifies the user of a peer's request that is not for a model.
@@ -141,25 +156,25 @@ extension MeshPort {
 
     // Quotas for other sites' users. Together with the gate's fair queueing, they give each site its fair share.
 
-    /// Reserves a peer's request against this site's peer quotas. Nodes of this site are exempt.
+    /// Counts a peer's request against this site's peer quotas. Nodes of this site are exempt.
     @inline(never)
-    func reserveQuotas(
-        _ request: InferenceRequest, of user: RequestUser?, from peer: NodeID, _ exchange: HTTPExchange
-    ) async throws(QuotaRefusal) -> QuotaReservation? {
-        guard let quotas = state.quotas, peer.siteName != state.me.site else { return nil }
+    func claimQuotas(for request: InferenceRequest, from peer: NodeID, mayWait: Bool) async throws(QuotaRefusal) {
+        guard let quotas = state.quotas, peer.siteName != state.me.site else { return }
         let tokens = request.route == .tasks ? 0 : request.needs.promptTokens + request.needs.answerTokens
-        return try await quotas.take(
-            QuotaRequest(
-                user: user, project: request.project, model: request.needs.model, parent: request.inFlight.parentModel,
-                peer: peer.siteName),
-            TokenEstimate(expected: tokens, minimum: request.needs.promptTokens), leavesHeadroom: request.priority == .batch,
-            now: mesh_realtime_ns() / 1_000_000,
-            deadline: exchange.worker.loop.now &+ QuotaRules.peerTimeoutNanoseconds)
+        let estimate = TokenEstimate(expected: tokens, minimum: request.needs.promptTokens)
+        let counted = QuotaRequest(
+            user: request.inFlight.user, project: request.project, model: request.needs.model,
+            parent: request.inFlight.parentModel, peer: peer.siteName)
+        let claim = QuotaClaim(counted, under: quotas, leavesHeadroom: request.priority == .batch) { estimate }
+        try await claim.arrive(mayWait: mayWait)
+        request.quota = claim
     }
 
     /// Rejects before queueing, as if no slot were free. The entry node reports the reason to its client.
     @inline(never)
-    func refuse(_ exchange: HTTPExchange, _ model: LocalModel, _ refusal: QuotaRefusal) async {
+    func refuse(_ exchange: HTTPExchange, _ model: LocalModel, _ refusal: QuotaRefusal, _ request: InferenceRequest) async {
+        // The entry node sends it again to wait, if no other site has room.
+        if refusal.reason == .busy, request.priority == .interactive { return await refuse(exchange, model, "full") }
         state.counters.refusals.increment()
         let body = Dialect.openAI.error(
             status: 429, type: refusal.type, code: refusal.code, parameter: nil, message: refusal.message)

@@ -49,14 +49,12 @@ extension MeshPort {
             let inFlight = exchange.inFlight
             inFlight.begin(user: nil, model: model.id, parent: model.parent, from: peer, startedAt: exchange.startedAt)
             state.counters.runningForOthers.add(1, ordering: .relaxed)
-            if let admitted = await accept(exchange, route, fields, for: model, from: peer, link: link) {
-                prepare(admitted.request)
-                let ticket = model.pool == nil ? nil : demand.begin(admitted.request, at: model, from: peer)
-                let ran = await run(admitted.request, model, queues: fields.mayQueue, from: peer, exchange)
+            if let request = await accept(exchange, route, fields, for: model, from: peer, link: link) {
+                prepare(request)
+                let ticket = model.pool == nil ? nil : demand.begin(request, at: model, from: peer)
+                let ran = await run(request, model, fields, from: peer, link: link, exchange)
                 if let ticket { demand.end(ticket, wasRefused: !ran && fields.mayQueue) }
-                admitted.quotas?.settle(
-                    ran ? inFlight.tokensUsed(prompt: admitted.request.needs.promptTokens) : nil,
-                    cached: inFlight.tokenCount.cached)
+                if request.quota != nil { request.settleQuota(didRun: ran) }
             }
             inFlight.end()
             state.counters.runningForOthers.subtract(1, ordering: .relaxed)
@@ -83,7 +81,7 @@ extension MeshPort {
     private func accept(
         _ exchange: HTTPExchange, _ route: InferenceRoute, _ fields: PeerFields, for model: LocalModel, from peer: NodeID,
         link: LinkedFederation?
-    ) async -> (request: InferenceRequest, quotas: QuotaReservation?)? {
+    ) async -> InferenceRequest? {
         let admission = await admit(exchange, to: model, from: peer, link: link, mustStay: fields.mustStay)
         guard case .admitted(let user) = admission else { return nil }
         let inFlight = exchange.inFlight
@@ -105,10 +103,10 @@ extension MeshPort {
                 await refuse(exchange, model, body: error)
                 return nil
             }
-            guard state.quotas?.isEmpty == false else { return (request, nil) }
             do throws(QuotaRefusal) {
-                return (request, try await reserveQuotas(request, of: user, from: peer, exchange))
-            } catch { await refuse(exchange, model, error) }
+                if state.quotas?.isEmpty == false { try await claimQuotas(for: request, from: peer, mayWait: fields.mayQueue) }
+                return request
+            } catch { await refuse(exchange, model, error, request) }
         }
         return nil
     }
@@ -124,27 +122,23 @@ extension MeshPort {
     /// Reads the body, takes a slot and runs the request. Returns whether it counts against quotas.
     @inline(never)
     private func run(
-        _ request: InferenceRequest, _ model: LocalModel, queues: Bool, from peer: NodeID, _ exchange: HTTPExchange
+        _ request: InferenceRequest, _ first: LocalModel, _ fields: PeerFields, from peer: NodeID, link: LinkedFederation?,
+        _ exchange: HTTPExchange
     ) async -> Bool {
-        let isReadFirst = readsFirst(request, model, queues: queues, exchange)
-        if isReadFirst, await !read(exchange, model, into: request) { return false }
+        let queues = fields.mayQueue
+        let isReadFirst = readsFirst(request, first, queues: queues, exchange)
+        if isReadFirst, await !read(exchange, first, into: request) { return false }
         let since = request.loop.now
-        let refused =
-            local.enterNow(model, request, queues: queues)
-            ? nil : await local.queue(request, at: model, queues, from: peer.siteName)
+        let isAdmitted = !request.lacksQuota && local.enterNow(first, request, queues: queues)
+        let admitting = isAdmitted ? first : await wait(request, first, fields, from: peer, link: link, exchange)
         if recorder.isTracing { request.trace?.queued(since: since, now: request.loop.now) }
-        if let refused {
-            if request.attempt.hasMoved {
-                await refuse(exchange, model, MeshWire.moved.description)
-            } else {
-                await refuse(exchange, model, withoutSlot: refused)
-            }
-            return false
-        }
+        guard let model = admitting else { return false }
         let slot = Slot(of: model.gate, request.admission)
         if !isReadFirst, await !readWithSlot(exchange, model, into: request, queues: queues) { return false }
         // The entry node keeps a stream alive from now on, and times the server.
-        if queues, request.isStream || isReadFirst && request.attempt.isMovable { try? await exchange.sendContinue() }
+        if queues || request.attempt.owesContinue {
+            try? await exchange.sendContinue(again: isReadFirst && request.attempt.owesContinue)
+        }
         if !local.crashes.log.isEmpty(now: request.loop.now) { await local.crashes.recall(request) }
         let attempt = await local.run(request, model, slot, queues: queues) {
             // The head of a stream waits for its first event, and gets the load of that time.
@@ -165,6 +159,68 @@ extension MeshPort {
         return true
     }
 
+    /// Waits for the request's quota and slot, also across reloads.
+    ///
+    /// - Returns: the model that has admitted it; nil if it was refused.
+    @inline(never)
+    private func wait(
+        _ request: InferenceRequest, _ first: LocalModel, _ fields: PeerFields, from peer: NodeID, link: LinkedFederation?,
+        _ exchange: HTTPExchange
+    ) async -> LocalModel? {
+        var model = first
+        var hasTried = !request.lacksQuota
+        while true {
+            var ended: Attempt?
+            if request.lacksQuota {
+                ended = await local.waiting.awaitQuota(of: request, mayWait: fields.mayQueue).map(Attempt.failed)
+            } else {
+                if !hasTried, local.enterNow(model, request, queues: fields.mayQueue) { return model }
+                ended = await local.queue(request, at: model, fields.mayQueue, from: peer.siteName)
+                if ended == nil { return model }
+            }
+            switch request.takeRecall() {
+            case .again: ended = nil
+            case .refused(let failure): ended = .refused(retryAfterSeconds: failure.retryAfterSeconds ?? 1)
+            case nil: break
+            }
+            if let ended {
+                await refuse(exchange, model, withoutSlot: ended, request)
+                return nil
+            }
+            guard let current = await checkAgain(request, fields, from: peer, link: link, exchange) else { return nil }
+            model = current
+            hasTried = false
+        }
+    }
+
+    /// Applies the present settings to a request that has waited.
+    ///
+    /// - Returns: its model as it is now; nil if it was refused.
+    private func checkAgain(
+        _ request: InferenceRequest, _ fields: PeerFields, from peer: NodeID, link: LinkedFederation?, _ exchange: HTTPExchange
+    ) async -> LocalModel? {
+        guard let model = offered(fields.model, link) else {
+            await refuse(exchange, nil, "no_such_model")
+            return nil
+        }
+        do throws(IdentityRefusal) { try checkAssurance(of: model) } catch {
+            await refuse(exchange, peer, error, at: model)
+            return nil
+        }
+        guard await permits(exchange, request.inFlight.user, to: model, from: peer, link: link, mustStay: fields.mustStay) else {
+            return nil
+        }
+        if let reason = reasonToRefuse(model, to: peer) {
+            await refuse(exchange, model, reason)
+            return nil
+        }
+        do throws(HTTPSyntaxError) {
+            if request.needs.data.hasURLs { try checkFetching(for: request, by: model) }
+            return model
+        } catch { await refuse(exchange, model, body: error) }
+        return nil
+    }
+
     private func account(for request: InferenceRequest, by model: LocalModel, _ attempt: Attempt) {
         state.counters.ranForOthers.increment()
         recorder.account(for: request, by: model, attempt)
@@ -176,7 +232,7 @@ extension MeshPort {
         let served = model.served
         if served.variant.state != .running { return "not_running" }
         if served.variant.policy == "local", peer.siteName != state.me.site { return "local_only" }
-        return state.view.mesh.isDraining(state.me) ? "draining" : nil
+        return state.isStopping || state.view.mesh.isDraining(state.me) ? "draining" : nil
     }
 
     /// Reads the body of a request that holds its slot. A pool then chooses its server again, by its prompt.
@@ -186,7 +242,7 @@ extension MeshPort {
     {
         guard await read(exchange, model, into: request) else { return false }
         guard model.pool != nil, let refused = await local.requeue(request, at: model, queues: queues) else { return true }
-        await refuse(exchange, model, withoutSlot: refused)
+        await refuse(exchange, model, withoutSlot: refused, request)
         return false
     }
 
@@ -302,7 +358,12 @@ extension MeshPort {
     }
 
     @inline(never)
-    private func refuse(_ exchange: HTTPExchange, _ model: LocalModel, withoutSlot attempt: Attempt) async {
+    private func refuse(
+        _ exchange: HTTPExchange, _ model: LocalModel, withoutSlot attempt: Attempt, _ request: InferenceRequest
+    ) async {
+        if request.attempt.hasMoved { return await refuse(exchange, model, MeshWire.moved.description) }
+        if let refusal = request.quota?.refusal { return await refuse(exchange, model, refusal, request) }
+        if request.isAbandoned { return }
         switch attempt {
         case .clientGone: return
         case .failed where exchange.inFlight.isEndedByBlock: await refuseBlocked(exchange, model)
@@ -340,6 +401,7 @@ extension MeshPort {
         await exchange.respond(status: status, contentType: "application/json", body: body) {
             $0.field("Meshnode-History", request.history.text)
             if failure.kind == .dataPolicy { $0.field("Meshnode-Refused", failure.kind.rawValue) }
+            if failure.isUnreached { $0.field("Meshnode-Unreached", "1") }
             if failure.isOutage { $0.field("Meshnode-Outage", "1") }
             if let seconds = failure.retryAfterSeconds { $0.field("Retry-After", seconds) }
             $0.reportLoad(of: model)

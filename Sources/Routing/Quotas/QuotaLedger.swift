@@ -238,6 +238,17 @@ public final class QuotaCounter: Sendable {
         }
     }
 
+    /// Counts tokens that were used without a reservation, even beyond the limit.
+    func charge(_ amount: Int, nowMilliseconds now: UInt64) {
+        // This advances the counter to the present window.
+        _ = status(nowMilliseconds: now)
+        settle(amount, nowMilliseconds: now)
+        guard isShared, tryTake(0, nowMilliseconds: now) == nil else { return }
+        // The other nodes would still spend their shares.
+        let deadline = mesh_monotonic_ns() &+ QuotaRules.peerTimeoutNanoseconds
+        Task { _ = await take(0, nowMilliseconds: now, deadline: deadline) }
+    }
+
     /// Learns what other nodes have used, if `status` would otherwise be far off.
     func refresh(nowMilliseconds: UInt64) async { await months?.refresh(key, limit: limit, wall: nowMilliseconds) }
 
@@ -248,11 +259,25 @@ public final class QuotaCounter: Sendable {
     }
 }
 
-/// The count of a node-local limit, with its own lock.
+/// The count of a node-local limit, and this node's reservations on a limit of any kind.
 final class LocalCount: Sendable {
     private let quota: Locked<LocalQuota>
+    private let reservations = Locked(ReservedTokens())
 
     init(_ key: QuotaKey) { quota = Locked(LocalQuota(key, wall: 0)) }
+
+    var reserved: ReservedTokens { reservations.withLock { $0 } }
+
+    /// - Returns: what was reserved before.
+    @discardableResult
+    func addReserved(_ tokens: ReservedTokens) -> ReservedTokens {
+        reservations.withLock { reserved in
+            let before = reserved
+            reserved.amount += tokens.amount
+            reserved.doubt += tokens.doubt
+            return before
+        }
+    }
 
     func take(_ amount: Int, limit: Int, wall: UInt64) -> QuotaDecision {
         quota.withLock { $0.take(amount, limit: limit, wall: wall) }

@@ -103,14 +103,14 @@ public struct TokenEstimate: Sendable, Equatable {
     public var expected: Int
     /// Tokens of the prompt plus the explicitly requested output.
     public var minimum: Int
+    /// Tokens of the prompt and the longest possible answer, if nothing is known of the answer's length.
+    public var longest: Int?
 
-    public init(expected: Int, minimum: Int) {
+    public init(expected: Int, minimum: Int, longest: Int? = nil) {
         self.expected = expected
         self.minimum = minimum
+        self.longest = longest
     }
-
-    /// The amount to reserve under a limit. The expected amount is capped, so that a mere guess cannot block a request forever.
-    func within(_ limit: Int) -> Int { max(minimum, min(expected, limit)) }
 }
 
 /// The rejection of a request by a quota.
@@ -118,7 +118,9 @@ public struct QuotaRefusal: Error, Sendable {
     public enum Reason: Sendable {
         /// The quota is used up for now.
         case spent
-        /// The request needs more than the whole limit.
+        /// Requests that have not ended hold what this one needs.
+        case busy
+        /// The request needs more than the whole limit of a day or a month.
         case tooLarge
         /// Nothing is allowed at all.
         case nothing
@@ -127,6 +129,10 @@ public struct QuotaRefusal: Error, Sendable {
     /// The longest window.
     public static let maxRetrySeconds = Int(QuotaKey.Window.month.milliseconds / 1000)
 
+    /// A guess, because nobody knows when a request will end.
+    private static let busyRetryMilliseconds = 1000
+
+    let meter: QuotaMeter
     public let reason: Reason
     public let unit: QuotaKey.Unit
     /// Whether the quota is for a day or a month, so that a short wait does not help.
@@ -138,7 +144,10 @@ public struct QuotaRefusal: Error, Sendable {
     public let appliedQuotas: AppliedQuotas
 
     /// - Parameter site: this node's site.
-    init(_ meter: QuotaMeter, _ status: QuotaStatus, _ tokens: TokenEstimate, site: String, appliedQuotas: AppliedQuotas) {
+    init(
+        _ meter: QuotaMeter, _ reason: Reason, _ status: QuotaStatus, _ tokens: TokenEstimate, site: String,
+        appliedQuotas: AppliedQuotas
+    ) {
         let amount = meter.amount(tokens)
         let allowed: String
         switch meter.count {
@@ -148,22 +157,24 @@ public struct QuotaRefusal: Error, Sendable {
             allowed = "\(meter.limit) requests at once"
         case .counted(_, let counted, let window):
             unit = counted
-            isLongTerm = window != .minute
+            isLongTerm = window != .minute && reason != .busy
             allowed = "\(meter.limit) \(counted.rawValue) a \(window.rawValue)"
         }
         let rule = "\(meter.rule.isEmpty ? "" : "quota \(meter.rule) of site \(site): ")\(meter.subject) may have"
-        if meter.limit == 0 {
-            reason = .nothing
+        switch reason {
+        case .nothing:
             retryAfterMilliseconds = nil
             message = "\(rule) no \(unit.rawValue): ask the operators of site \(site)"
-        } else if amount > meter.limit {
-            reason = .tooLarge
+        case .tooLarge:
             retryAfterMilliseconds = nil
             message =
                 "\(rule) \(allowed), and this request asks for about \(amount): ask for a shorter answer, or the operators of "
                 + "site \(site) for more"
-        } else {
-            reason = .spent
+        case .busy:
+            retryAfterMilliseconds = Self.busyRetryMilliseconds
+            let held = unit == .tokens ? "running requests have reserved the rest" : "all are in use"
+            message = "\(rule) \(allowed); \(held): retry when one has ended"
+        case .spent:
             let milliseconds = max(
                 1, Int((min(max(status.resetSeconds, 0), Double(Self.maxRetrySeconds)) * 1000).rounded(.up)))
             retryAfterMilliseconds = milliseconds
@@ -171,6 +182,8 @@ public struct QuotaRefusal: Error, Sendable {
             let wants = unit == .tokens ? "\(left) are left, and this request may need \(amount)" : "all are in use"
             message = "\(rule) \(allowed); \(wants): retry in \((milliseconds + 999) / 1000) s"
         }
+        self.meter = meter
+        self.reason = reason
         self.appliedQuotas = appliedQuotas
     }
 

@@ -27,6 +27,7 @@ public final class QuotaRules: Sendable {
         var meters: [QuotaRequest: [QuotaMeter]] = [:]
     }
 
+    let queue = QuotaQueue()
     private let site: String
     private let ledger: QuotaLedger
     /// Whether the site's replicas count together.
@@ -63,41 +64,49 @@ public final class QuotaRules: Sendable {
     ///
     /// - Parameters:
     ///   - now: milliseconds since 1970.
-    ///   - leavesHeadroom: whether to leave part of each limit for interactive requests. Set for batch lines, which are retried.
+    ///   - leavesHeadroom: whether to leave part of each minute's limit for interactive requests. Set for batch lines, which are retried.
     ///   - deadline: until when other nodes may be asked for their remaining quota, in monotonic nanoseconds.
     /// - Returns: a reservation that must be settled on every path when the request ends, or nil if no rule applies.
     public func take(
-        _ request: QuotaRequest, _ tokens: TokenEstimate, leavesHeadroom: Bool = false, now: UInt64, deadline: UInt64
+        _ request: QuotaRequest, _ tokens: TokenEstimate, at stage: QuotaStage = .both, leavesHeadroom: Bool = false,
+        now: UInt64, deadline: UInt64
     ) async throws(QuotaRefusal) -> QuotaReservation? {
         if isEmpty, request.keyTokensPerDay == nil { return nil }
         let meters = meters(of: request)
         if meters.isEmpty { return nil }
-        var appliedQuotas = AppliedQuotas(at: now)
-        for (index, meter) in meters.enumerated() {
-            let amount = meter.amount(tokens)
-            // A task has no tokens, so only a limit that allows nothing concerns it.
-            if amount == 0, meter.limit > 0 { continue }
-            var decision = leavesHeadroom ? meter.refusalForHeadroom(amount, now: now) : nil
-            if decision == nil { decision = meter.tryTake(amount, now: now) }
-            if decision == nil, case .counted(let counter, _, _) = meter.count {
-                decision = await counter.take(amount, nowMilliseconds: now, deadline: deadline)
+        func refusal(by meter: QuotaMeter, _ reason: QuotaRefusal.Reason, _ status: QuotaStatus) -> QuotaRefusal {
+            let refusal = QuotaRefusal(meter, reason, status, tokens, site: site, appliedQuotas: AppliedQuotas(meters, at: now))
+            if reason != .busy { count(refusal) }
+            return refusal
+        }
+        for meter in meters {
+            if let reason = meter.permanentRefusal(of: tokens) { throw refusal(by: meter, reason, meter.status(now: now)) }
+        }
+        var reservation = QuotaReservation(queue: queue, appliedQuotas: AppliedQuotas(at: now))
+        reservation.parts.reserveCapacity(meters.count)
+        // A task has no tokens, so only a limit that allows nothing concerns it.
+        for meter in meters where meter.amount(tokens) > 0 || tokens.expected > 0 {
+            guard stage.contains(meter.stage) else {
+                reservation.appliedQuotas.record(meter.status(now: now), of: meter)
+                continue
             }
-            if isReplicated, case .taken(let status)? = decision, case .inFlight(let running) = meter.count,
+            var decision = await meter.take(tokens, leavesHeadroom: leavesHeadroom, now: now, deadline: deadline)
+            if isReplicated, case .taken(_, let status) = decision, case .inFlight(let running) = meter.count,
                 await !fitsAtSite(running, limit: meter.limit)
             {
-                decision = .refused(status)
+                decision = .refused(.busy, status)
             }
             switch decision {
-            case .taken(let status)?: appliedQuotas.record(status, of: meter)
-            case .refused(let status)?:
-                for taken in meters[..<index] { taken.settle(nil, tokens, takenAt: now) }
-                count(refusalBy: meter)
-                throw QuotaRefusal(meter, status, tokens, site: site, appliedQuotas: AppliedQuotas(meters, at: now))
-            // Only shared counters return nil, and those were asked above.
-            case nil: break
+            case .taken(let reserved, let status):
+                reservation.parts.append((meter, reserved))
+                reservation.appliedQuotas.record(status, of: meter)
+            case .refused(let reason, let status):
+                // Nobody is woken for this, or two waiting requests would wake each other for good.
+                for (taken, reserved) in reservation.parts { taken.settle(reserved, used: nil, takenAt: now, now: now) }
+                throw refusal(by: meter, reason, status)
             }
         }
-        return QuotaReservation(meters: meters, tokens: tokens, appliedQuotas: appliedQuotas)
+        return reservation
     }
 
     /// - Parameter count: returns the sum of the other replicas' answers.
@@ -139,13 +148,12 @@ public final class QuotaRules: Sendable {
     public func charge(_ tokens: Int, for id: String, otherwise request: @autoclosure () -> QuotaRequest, now: UInt64) {
         let appliedQuotas = deferredMeters.withLock { $0.removeValue(forKey: id) } ?? meters(of: request())
         for case .counted(let counter, .tokens, _) in appliedQuotas.map(\.count) {
-            // Advance the counter to the current window, because settlements for another window are ignored.
-            _ = counter.status(nowMilliseconds: now)
-            counter.settle(tokens, nowMilliseconds: now)
+            counter.charge(tokens, nowMilliseconds: now)
         }
     }
 
-    private func count(refusalBy meter: QuotaMeter) { refused.withLock { $0[meter.rule, default: 0] += 1 } }
+    /// `take` counts all refusals but those after which a request may wait.
+    func count(_ refusal: QuotaRefusal) { refused.withLock { $0[refusal.meter.rule, default: 0] += 1 } }
 
     /// The number of rejections per rule. Those by key limits have an empty rule name.
     public var refusals: [(rule: String, count: Int)] {
@@ -188,7 +196,7 @@ public final class QuotaRules: Sendable {
             limit.map {
                 QuotaMeter(
                     rule: rule.name, subject: description, limit: $0, count: count($0),
-                    cachedTokenWeight: rule.cachedTokenWeight)
+                    cachedTokenWeight: rule.cachedTokenWeight, isOfModel: rule.each == .model || !rule.models.isEmpty)
             }
         }
         func counted(_ limit: Int?, _ unit: QuotaKey.Unit, _ window: QuotaKey.Window) -> QuotaMeter? {
@@ -293,133 +301,10 @@ public struct QuotaAllowance: Sendable {
     fileprivate init(_ meter: QuotaMeter, key: String?, models: [String], now: UInt64) {
         (rule, subject, self.key, self.models) = (meter.rule.isEmpty ? nil : meter.rule, meter.subject, key, models)
         cachedTokenWeight = meter.cachedTokenWeight
+        status = meter.status(now: now)
         switch meter.count {
-        case .counted(let counter, let unit, let window):
-            (self.unit, self.window, status) = (unit, window, counter.status(nowMilliseconds: now))
-        case .inFlight(let running):
-            (unit, window) = (.requests, nil)
-            status = QuotaStatus(limit: meter.limit, remaining: meter.limit - running.value, resetSeconds: 0)
+        case .counted(_, let unit, let window): (self.unit, self.window) = (unit, window)
+        case .inFlight: (unit, window) = (.requests, nil)
         }
     }
-}
-
-/// One limit that a request must fit within.
-final class QuotaMeter: Sendable {
-    enum Count: Sendable {
-        case counted(QuotaCounter, QuotaKey.Unit, QuotaKey.Window)
-        case inFlight(InFlightCount)
-    }
-
-    /// The rule and the subject, as text for messages.
-    let rule: String
-    let subject: String
-    let limit: Int
-    let count: Count
-    let cachedTokenWeight: Double
-
-    init(rule: String, subject: String, limit: Int, count: Count, cachedTokenWeight: Double = 1) {
-        self.cachedTokenWeight = cachedTokenWeight
-        self.rule = rule
-        self.subject = subject
-        self.limit = limit
-        self.count = count
-    }
-
-    /// The amount that a request reserves.
-    func amount(_ tokens: TokenEstimate) -> Int {
-        if case .counted(_, .tokens, _) = count { tokens.within(limit) } else { 1 }
-    }
-
-    /// - Returns: nil if other nodes have to be asked.
-    func tryTake(_ amount: Int, now: UInt64) -> QuotaDecision? {
-        switch count {
-        // An amount above the limit can never be granted, so do not ask.
-        case .counted(let counter, _, _) where amount > limit: return .refused(counter.status(nowMilliseconds: now))
-        case .counted(let counter, _, _): return counter.tryTake(amount, nowMilliseconds: now)
-        case .inFlight(let running):
-            let status = QuotaStatus(limit: limit, remaining: 0, resetSeconds: Self.concurrencyRetrySeconds)
-            return running.begin(limit: limit) ? .taken(status) : .refused(status)
-        }
-    }
-
-    /// Batch lines leave a limit divided by this number to other requests.
-    private static let headroomDivisor = 4
-
-    /// - Returns: nil if enough would remain after taking `amount`, or if nothing is used yet. The latter lets through a request that needs
-    ///   nearly the whole limit.
-    func refusalForHeadroom(_ amount: Int, now: UInt64) -> QuotaDecision? {
-        guard case .counted(let counter, _, _) = count, amount <= limit else { return nil }
-        let status = counter.status(nowMilliseconds: now)
-        return status.remaining < limit && status.remaining - amount < limit / Self.headroomDivisor ? .refused(status) : nil
-    }
-
-    /// - Parameters:
-    ///   - used: the tokens that the request used, or nil if it does not count.
-    ///   - cached: those among them that the server had in its cache.
-    ///   - tokens: the estimate that was reserved.
-    func settle(_ used: Int?, cached: Int = 0, _ tokens: TokenEstimate, takenAt: UInt64) {
-        switch count {
-        case .inFlight(let running): running.end()
-        case .counted(let counter, let unit, _):
-            let taken = amount(tokens)
-            let discount = Int(Double(cached) * (1 - cachedTokenWeight))
-            let difference = unit == .tokens ? (used ?? 0) - discount - taken : used == nil ? -taken : 0
-            if difference != 0 { counter.settle(difference, nowMilliseconds: takenAt) }
-        }
-    }
-
-    /// The retry delay at the concurrency limit. It is a guess, because nobody knows when a request will end.
-    private static let concurrencyRetrySeconds = 1.0
-}
-
-/// A request's reservation on the quotas that apply to it.
-public struct QuotaReservation: Sendable {
-    let meters: [QuotaMeter]
-    let tokens: TokenEstimate
-    public let appliedQuotas: AppliedQuotas
-
-    /// Replaces the reserved estimate with the actual usage. Call this once, when the request has ended.
-    ///
-    /// - Parameters:
-    ///   - used: the tokens used, or nil if the request never ran and does not count.
-    ///   - cached: those among them that the server had in its cache.
-    public func settle(_ used: Int?, cached: Int = 0) {
-        for meter in meters { meter.settle(used, cached: used == nil ? 0 : cached, tokens, takenAt: appliedQuotas.at) }
-    }
-}
-
-/// The status of a request's quotas at its arrival, for reporting to the client. For each unit it holds the quota closest to exhaustion.
-public struct AppliedQuotas: Sendable {
-    /// Milliseconds since 1970.
-    public let at: UInt64
-    public private(set) var requests: QuotaStatus?
-    public private(set) var tokens: QuotaStatus?
-
-    init(at: UInt64) { self.at = at }
-
-    /// The status for a request that reserved nothing.
-    init(_ meters: [QuotaMeter], at: UInt64) {
-        self.init(at: at)
-        for meter in meters {
-            if case .counted(let counter, _, _) = meter.count { record(counter.status(nowMilliseconds: at), of: meter) }
-        }
-    }
-
-    mutating func record(_ status: QuotaStatus, of meter: QuotaMeter) {
-        guard case .counted(_, let unit, _) = meter.count else { return }
-        switch unit {
-        case .requests: requests = nearest(requests, status)
-        case .tokens: tokens = nearest(tokens, status)
-        }
-    }
-
-    private func nearest(_ known: QuotaStatus?, _ status: QuotaStatus) -> QuotaStatus {
-        guard let known, known.share <= status.share else { return status }
-        return known
-    }
-}
-
-extension QuotaStatus {
-    /// The fraction of the limit that remains.
-    fileprivate var share: Double { limit > 0 ? Double(remaining) / Double(limit) : 0 }
 }

@@ -55,6 +55,10 @@ struct AttemptState {
     var barredSites: [UInt32] = []
     /// Whether it has left a queue for another site.
     var hasMoved = false
+    /// Whether a server has the request, as far as this node knows.
+    var hasStarted = false
+    /// At another node than its entry: whether that has been told that the request waits.
+    var owesContinue = false
     /// Nil if the attempt is not hedged.
     var hedge: Hedge?
     /// An SSE comment that names the serving site, if the response head was already sent.
@@ -74,6 +78,8 @@ struct AttemptState {
     var wasCongested = false
     /// Whether the node has answered that its server is down.
     var isServerDown = false
+    /// Whether it has answered that no server of its own has seen the request.
+    var isServerUnreached = false
     /// Whether the node has said that the request has its slot.
     var isAdmitted = false
     /// When the request was last believed to be in the node's queue, in monotonic nanoseconds.
@@ -146,7 +152,7 @@ extension InferenceRequest {
 
     /// Records that another node has given a queued request its slot. It asks for the body of any other before that waits for a server.
     func didGetSlotAtPeer() {
-        guard inFlight.isQueued else { return }
+        guard inFlight.isQueued || isWaiting else { return }
         attempt.queuedUntil = loop.now
         attempt.isAdmitted = true
         inFlight.isQueued = false

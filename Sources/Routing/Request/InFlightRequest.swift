@@ -77,6 +77,8 @@ public final class InFlightRequest {
     var prompt: TrackedPrompt?
     /// Whether it waits in a queue, as far as this node knows.
     var isQueued = false
+    /// Whether it is in a `Wait`.
+    var isWaiting = false
 
     public init(
         _ client: RequestBytes, to sink: any ResponseSink, _ cancellation: RequestCancellation, on worker: WorkerContext
@@ -280,16 +282,6 @@ public final class InFlightRequest {
             sum.add(tokens)
         }
         return sum
-    }
-
-    /// The tokens that the finished request counts against quotas, or nil if it did not run.
-    ///
-    /// - Parameter prompt: the estimated prompt tokens.
-    public func tokensUsed(prompt: Int) -> Int? {
-        // The prompt was processed even if the client disconnected before the response.
-        if parts.isEmpty { return isAbandoned ? prompt : nil }
-        let tokens = tokenCount
-        return tokens.input + tokens.output
     }
 }
 

@@ -63,6 +63,16 @@ public final class InferenceRequest {
     var fingerprint: RequestFingerprint?
     /// What it has got at the gate of a local model. Nil if it needs no slot.
     var admission: Gate.Admission?
+    /// Nil unless a quota may apply.
+    public var quota: QuotaClaim?
+    /// Set while it waits.
+    var wait: Wait?
+    /// Set from the interruption of a wait until `takeRecall`.
+    var recall: Recall?
+    /// Whether it has waited since it got its routes.
+    var hasOldRoutes = false
+    /// How often it has had to choose a place again.
+    var recalls = 0
     /// Whether it gives way to this site's own users.
     var isGuest = false
     lazy var userKey = Turn.key(user)

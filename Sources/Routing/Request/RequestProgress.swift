@@ -14,6 +14,8 @@ struct RequestProgress {
     var rejectedBy: [NodeID] = []
     /// How often it has left a queue because another site became free.
     var moves = 0
+    /// Whether an attempt of the present plan has taken so long that other candidates may have come up.
+    var hasWaited = false
     var triedDirectly = false
     /// Whether a server has rejected the prompt as too long for its variant.
     var retriedWithLongerContext = false
@@ -39,6 +41,7 @@ struct RequestProgress {
             if let before, unreached & (1 << UInt64(before)) != 0 { stillUnreached |= 1 << UInt64(index) }
         }
         unreached = stillUnreached
+        hasWaited = false
         attemptPlan = AttemptPlan()
         receipt.startPlan(among: routes.candidates)
     }

@@ -7,6 +7,7 @@ public struct RequestPath: Sendable {
     public let recorder: RequestRecorder
     public let demand: DemandTracker
     public let peers: PeerClient
+    public let waiting: WaitingRequests
     public let local: LocalRunner
     public let router: Router
 
@@ -23,12 +24,13 @@ public struct RequestPath: Sendable {
         self.recorder = recorder
         demand = DemandTracker(state)
         peers = PeerClient(state: state, asserter: asserter)
+        waiting = WaitingRequests(state)
         let timer = FirstByteTimer(state: state)
         let judge = AttemptJudge(timer: timer, recent: recorder.recent)
         let crashes = CrashTracker(counters: state.counters, warn: warn)
         let forwarder = Forwarder(
             state: state, timer: timer, judge: judge, crashes: crashes, recorder: recorder, peers: peers, headers: headers,
-            cacheSecret: cacheSecret)
+            waiting: waiting, cacheSecret: cacheSecret)
         local = LocalRunner(
             state: state, crashes: crashes, recorder: recorder, forwarder: forwarder,
             tasks: TaskRunner(state: state, timer: timer, forwarder: forwarder), cacheSecret: cacheSecret)

@@ -34,7 +34,11 @@ extension Router {
             // A node that has just stopped the model reports that before the mesh view does.
             if failure.isStale, let end = await pause(Self.pollInterval << UInt64(round), request.inFlight) { return end }
             let waitedSince = request.loop.now
-            if let end = await awaitStart(request, model, failure, fields) { return end }
+            waiting.begin(request, at: .start)
+            let end = await awaitStart(request, model, failure, fields)
+            if end == nil { _ = await waiting.leave(request) } else { waiting.end(request) }
+            if case .refused(let refusal)? = request.takeRecall() { return refusal }
+            if let end { return end }
             // A model that takes turns may make room again before this request has its slot. The deadline ends such waits.
             round = request.loop.now &- waitedSince < Self.pollInterval ? round + 1 : 0
             guard let routes = state.view.routes[model] else { return failure }
@@ -74,7 +78,7 @@ extension Router {
         }
         while true {
             if let block = state.checkBlocks(request) { return block }
-            guard let routes = state.view.routes[model] else { return withdrawnFailure(model, after: failure) }
+            guard let routes = state.view.routes[model] else { return failure.isStale ? failure : .withdrawn(model) }
             let candidates = routes.candidates
             if loop.now < earlyPollsEndAt { state.federationLinks.requestPoll(for: candidates) }
             if candidates.contains(where: { state.choice.exclusion(of: $0, for: request.needs) == nil }) {
@@ -152,13 +156,6 @@ extension Router {
             }
             if let end = await pause(Self.pollInterval, request.inFlight) { return end }
         }
-    }
-
-    /// The model's last offer has gone while the request waited. Only a site's own refusal is still true then.
-    private func withdrawnFailure(_ model: String, after failure: RoutingFailure) -> RoutingFailure {
-        var withdrawn = failure
-        if !failure.isStale { withdrawn.message = "no site is currently running \(model): it is no longer offered" }
-        return withdrawn
     }
 
     /// A model that failed while it was awaited is reported with its reason.

@@ -14,7 +14,8 @@ extension Router {
     func refreshedRoutes(
         after exhausted: ModelRoutes, _ request: InferenceRequest, _ progress: inout RequestProgress, now: UInt64
     ) -> ModelRoutes? {
-        guard progress.failures > 0, progress.failures <= progress.attemptPlan.limits.failovers,
+        let routesHaveChanged = state.view.routes[exhausted.id] !== exhausted
+        guard progress.failures > 0 || progress.hasWaited && routesHaveChanged, progress.failures <= progress.attemptPlan.limits.failovers,
             let routes = state.view.routes[exhausted.id]
         else { return nil }
         let hasUsableCandidate = routes.candidates.contains { candidate in

@@ -20,6 +20,10 @@ extension Router {
         _ attempt: Attempt, at placement: borrowing AttemptPlacement, _ request: InferenceRequest,
         _ progress: inout RequestProgress
     ) -> Next {
+        if request.recall != nil, case .refused(let failure)? = request.takeRecall(), !attempt.hasResponded {
+            progress.receipt.ended(.failed(failure.message), now: request.loop.now)
+            return .end(failure)
+        }
         progress.receipt.ended(ReceiptTrail.End(attempt), now: request.loop.now)
         let verdict = judge.assess(attempt, at: placement, request)
         guard verdict.reply == .response else { return carryOut(verdict, on: attempt, at: placement, request, &progress) }
@@ -59,10 +63,8 @@ extension Router {
         case .refused(let seconds):
             progress.retryAfterSeconds = min(progress.retryAfterSeconds ?? seconds, seconds)
             guard verdict.reply == .atCapacity else { break }
-            reply = RoutingFailure(
-                .overloaded, status: 503, "every site that serves \(placement.candidate.variant.id) is at capacity",
-                retryAfterSeconds: progress.retryAfterSeconds)
-            reply?.isAtCapacity = true
+            let message = "every site that serves \(placement.candidate.variant.id) is at capacity"
+            reply = .noPlace(message, retryAfterSeconds: progress.retryAfterSeconds ?? seconds)
             progress.lastFailure = reply
         case .failed(let failure):
             reply = verdict.reply == .deadline ? .deadline : failure
@@ -74,6 +76,7 @@ extension Router {
             progress.failed(failure)
             if verdict.blame == .candidate || failure.kind == .overloaded { state.counters.failovers.increment() }
         }
+        if request.loop.now - placement.startedAt >= Self.routesLifetime { progress.hasWaited = true }
         let continues = verdict.next == .tryAnother || verdict.next == .retry && state.retries.take(now: request.loop.now)
         return continues ? .tryAnother : .end(reply)
     }

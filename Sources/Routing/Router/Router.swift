@@ -20,6 +20,7 @@ public final class Router: Sendable {
     let local: LocalRunner
     let forwarder: Forwarder
     let peers: PeerClient
+    let waiting: WaitingRequests
     let startRequestThrottle = StartRequestThrottle()
 
     init(
@@ -33,6 +34,7 @@ public final class Router: Sendable {
         self.judge = judge
         self.local = local
         self.forwarder = forwarder
+        waiting = forwarder.waiting
         self.peers = peers
     }
 
@@ -64,8 +66,10 @@ public final class Router: Sendable {
             if request.heartbeat != nil { request.stopHeartbeat() }
             end(request, at: routes)
         }
-        let ticket = routes.isScaled ? demand.begin(request, routes) : nil
-        var failure = await tryCandidates(request, routes, &progress, fields)
+        // A request that its quota holds back is no demand for more servers.
+        var failure = request.lacksQuota ? await awaitQuota(request) : nil
+        let ticket = failure == nil && routes.isScaled ? demand.begin(request, routes) : nil
+        if failure == nil { failure = await tryCandidates(request, routes, &progress, fields) }
         if let firstFailure = failure, firstFailure.kind == .noneRunning, !request.leavesToNextModel(firstFailure) {
             failure = await tryOnceStarted(request, routes.id, firstFailure, &progress, fields)
         }
@@ -145,6 +149,11 @@ public final class Router: Sendable {
         var routes = routes
         while true {
             if let failure = reasonToStop(to: request, progress) { return failure }
+            if request.lacksQuota, let failure = await awaitQuota(request) { return failure }
+            if request.hasOldRoutes {
+                guard let current = currentRoutes(after: routes, request, &progress) else { return .withdrawn(routes.id) }
+                routes = current
+            }
             guard let plan = plan(request, routes, &progress) else {
                 if let refreshed = refreshedRoutes(after: routes, request, &progress, now: request.loop.now) {
                     routes = refreshed
@@ -164,10 +173,7 @@ public final class Router: Sendable {
                     await forwarder.send(
                         request, to: upstream, routes.candidates[plan.index], queues: plan.queues, fields: withOrigin)
                 }
-            if request.attempt.hasMoved {
-                routes = routesAfterMove(request, routes, &progress)
-                continue
-            }
+            if request.attempt.hasMoved || request.recall != nil, leftItsWait(request, after: attempt, &progress) { continue }
             switch next(after: attempt, plan, request, routes, &progress) {
             case .end(let failure): return failure
             case .tryAnother: continue
@@ -191,6 +197,7 @@ public final class Router: Sendable {
     @inline(never)
     private func plan(_ request: InferenceRequest, _ routes: ModelRoutes, _ progress: inout RequestProgress) -> Plan? {
         let (now, random) = (request.loop.now, state.random(request.worker))
+        request.needs.avoidsHome = state.avoidsHome(request.needs, at: routes, tried: progress.attemptPlan.failed, now: now)
         let step = progress.slot.trail.next(
             &progress.attemptPlan, state.choice, for: request.needs, prompt: request.prompt,
             home: request.prompt.flatMap { routes.homeOutlook(for: $0, request.needs, request.priority, now: now) },
@@ -236,18 +243,46 @@ public final class Router: Sendable {
             hedge: hedge, startedAt: now)
     }
 
-    /// Records that the request has left its queue for another site, and returns the routes to choose from now.
+    /// Whether the request has left its wait to choose a place again. If so, its attempt is recorded as no failure.
     @inline(never)
-    private func routesAfterMove(_ request: InferenceRequest, _ routes: ModelRoutes, _ progress: inout RequestProgress)
-        -> ModelRoutes
-    {
+    private func leftItsWait(_ request: InferenceRequest, after attempt: Attempt, _ progress: inout RequestProgress) -> Bool {
+        if case .refused? = request.recall { return false }
+        if request.takeRecall() != nil, !attempt.hasResponded {
+            request.recalls += 1
+        } else if request.attempt.hasMoved {
+            progress.moves += 1
+        } else {
+            return false
+        }
         request.earlyHead?.attemptEnded()
         progress.receipt.ended(.moved, now: request.loop.now)
-        progress.moves += 1
-        let current = state.view.routes[routes.id] ?? routes
+        request.hasOldRoutes = true
+        return true
+    }
+
+    /// Begins a new plan with the routes as they are now; nil if the model has none.
+    @inline(never)
+    private func currentRoutes(after routes: ModelRoutes, _ request: InferenceRequest, _ progress: inout RequestProgress)
+        -> ModelRoutes?
+    {
+        request.hasOldRoutes = false
+        guard let current = state.view.routes[routes.id] else { return nil }
         progress.startPlan(at: current, after: routes)
         return current
     }
+
+    /// Stored work comes again by itself.
+    @inline(never)
+    private func awaitQuota(_ request: InferenceRequest) async -> RoutingFailure? {
+        let since = request.loop.now
+        if let block = state.checkBlocks(request) { return block }
+        let failure = await waiting.awaitQuota(of: request, mayWait: request.isRetried == nil)
+        if request.loop.now - since >= Self.routesLifetime { request.hasOldRoutes = true }
+        return failure
+    }
+
+    /// After a wait of this many nanoseconds, a request takes the routes anew.
+    static let routesLifetime: UInt64 = 100_000_000
 
     /// Records how an attempt ended, and decides what follows.
     @inline(never)

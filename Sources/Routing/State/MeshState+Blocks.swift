@@ -41,7 +41,7 @@ extension MeshState {
     private func endRequests(matching blocks: BlockSet, on worker: WorkerContext, onlyQueued: Bool = false) async {
         let registry = worker.attachment(RequestRegistry.self) { RequestRegistry() }
         var ended: [(request: InFlightRequest, serial: Int)] = []
-        for request in registry.requests where request.isQueued || !onlyQueued {
+        for request in registry.requests where request.isQueued || request.isWaiting || !onlyQueued {
             guard request.applyBlocks(blocks, me: me, nowSeconds: wallSeconds()) else { continue }
             ended.append((request, request.serial))
         }

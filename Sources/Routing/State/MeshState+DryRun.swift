@@ -11,6 +11,7 @@ extension MeshState {
     ) -> (step: AttemptPlan.Step?, candidates: [Receipt.Seen]) {
         var needs = needs
         policies.apply(to: &needs, model: routes.id)
+        needs.avoidsHome = avoidsHome(needs, at: routes, now: now)
         var trail = ReceiptTrail()
         trail.begin(
             requestID: .empty, user: "", entry: me, needs: needs, candidates: routes.candidates, at: 0, now: now)

@@ -6,6 +6,7 @@ import Gossip
 import LocalModels
 import Scaling
 import Selection
+import Synchronization
 import Transport
 
 /// What the node knows: its name and rules, the routing table, and what its requests have taught it. All workers share it. It sends nothing.
@@ -36,6 +37,9 @@ public final class MeshState: Sendable {
     let waits = WaitLog()
     package let federationLinks = LinkBoard()
     private let current = Locked(RoutingView.empty)
+    /// Set once the node stops, and the same without the lock.
+    let stop = Locked<NodeStop?>(nil)
+    private let hasStop = Atomic(false)
     let seed: UInt64
 
     public init(
@@ -60,6 +64,21 @@ public final class MeshState: Sendable {
         startEstimates.update(view.routes, now: mesh_monotonic_ns())
         waits.followCatalog(now: mesh_monotonic_ns()) { view.routes[$0]?.runningNodes }
         current.withLock { $0 = view }
+    }
+
+    var isStopping: Bool { hasStop.load(ordering: .relaxed) }
+
+    func begin(_ nodeStop: NodeStop) {
+        stop.withLock { $0 = nodeStop }
+        hasStop.store(true, ordering: .relaxed)
+    }
+
+    /// A node that is drained or stopping uses its own model only for requests that no other node can serve.
+    ///
+    /// - Parameter tried: bit i is set if candidate i has failed or rejected the request.
+    func avoidsHome(_ needs: RequestNeeds, at routes: ModelRoutes, tried: UInt64 = 0, now: UInt64) -> Bool {
+        guard routes.isHomeDrained || isStopping else { return false }
+        return choice.hasOtherNode(among: routes.candidates, for: needs, tried: tried, now: now)
     }
 
     /// The models that this node runs itself.

@@ -22,7 +22,7 @@ public final class ModelRoutes: Sendable {
     /// Endpoints that may be used directly while their site's nodes are down.
     public let directs: [DirectRoute]
     /// The longest context of any variant in tokens, or `Int.max` if one is unknown.
-    let longestContext: Int
+    package let longestContext: Int
     /// Whether any site has scheduled the model's retirement or has retired it.
     public let isRetiring: Bool
     /// The model of which this is an adapter at every site, if any.
@@ -35,7 +35,9 @@ public final class ModelRoutes: Sendable {
     package let withdrawn: Capabilities
     /// Whether every site limits who may use it.
     package let isRestricted: Bool
-    private let local: LocalModel?
+    let local: LocalModel?
+    /// Whether this node has the model, and is drained.
+    let isHomeDrained: Bool
 
     public init(
         id: String, candidates: [Candidate], targets: [RouteTarget], directs: [DirectRoute] = [],
@@ -55,6 +57,7 @@ public final class ModelRoutes: Sendable {
         isRetiring = hasRetiredOffers || candidates.contains { $0.variant.retirement != nil }
         promptCache =
             PromptCacheScope.allCases.first { scope in candidates.contains { $0.variant.promptCache == scope } } ?? .all
+        isHomeDrained = candidates.contains { $0.isLocal && $0.isDraining }
         local = targets.lazy.compactMap { if case .local(let model) = $0 { model } else { nil } }.first
     }
 

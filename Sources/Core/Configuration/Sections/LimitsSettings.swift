@@ -5,7 +5,7 @@ package struct LimitConfiguration: Equatable, Sendable {
     /// Maximum memory for large bodies, all that is made from them, and responses that are held.
     package var heldBodiesBytes = 536_870_912
     /// Maximum number of open client connections.
-    package var connections = 10_000
+    package var connections = 30_000
     /// Maximum number of queued requests per model; nil for as many as `heldBodiesBytes` has room for.
     package var queueRequests: Int?
     /// Maximum time that a request waits in a queue; nil if that depends on whose requests it waits for.
@@ -20,11 +20,15 @@ package struct LimitConfiguration: Equatable, Sendable {
     private static let queuedRequestBytes = 32_768
     private static let minQueueCapacity = 256
 
-    /// The number of requests that a model's queue holds.
-    package var queueCapacity: Int {
-        let byMemory = min(heldBodiesBytes / Self.queuedRequestBytes, Self.queueRequestsRange.upperBound)
-        return queueRequests ?? max(byMemory, Self.minQueueCapacity)
+    private var requestsInMemory: Int {
+        max(min(heldBodiesBytes / Self.queuedRequestBytes, Self.queueRequestsRange.upperBound), Self.minQueueCapacity)
     }
+
+    /// The number of requests that a model's queue holds.
+    package var queueCapacity: Int { queueRequests ?? requestsInMemory }
+
+    /// The number of requests that may wait at the node, for all models together. Half of the connections are left for all else.
+    package var waitingCapacity: Int { max(min(connections / 2, max(requestsInMemory, queueCapacity)), 1) }
 }
 
 /// A node's timeouts, in seconds.

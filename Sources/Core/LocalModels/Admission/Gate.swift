@@ -23,8 +23,17 @@ public final class Gate: Sendable {
         /// No slot came free in time.
         case timedOut
         case clientGone
-        /// Another site has room.
+        /// Another site has room, or the request has to choose again.
         case moved
+
+        /// Why a wait was cancelled.
+        fileprivate init(_ interruption: TransportError?) {
+            switch interruption?.code {
+            case .moved?: self = .moved
+            case .congested?: self = .queueFull
+            default: self = .clientGone
+            }
+        }
     }
 
     public let settings: Settings
@@ -129,6 +138,7 @@ public final class Gate: Sendable {
             let woken = state.dispatch(now: now)
             state.rate.capacityChanged(isFull: !state.hasRoom || state.waiting > 0, now: now)
             report(state)
+            state.successor?.inherit(running: state.running)
             return (result, woken)
         }
         for waiter in woken { waiter.grant() }
@@ -199,17 +209,18 @@ public final class Gate: Sendable {
     }
 
     /// Takes a slot and a server after `tryEnter` has failed. The request waits until its deadline or the queue timeout.
-    package func enter(_ request: AdmissionRequest, or others: OtherSites? = nil, for client: RequestCancellation)
-        async throws(Refusal) -> (
-            admission: Admission, wait: Wait?
-        )
-    {
+    ///
+    /// - Parameter didQueue: called if it has to wait.
+    package func enter(
+        _ request: AdmissionRequest, or others: OtherSites? = nil, for client: RequestCancellation, didQueue: () -> Void = {}
+    ) async throws(Refusal) -> (admission: Admission, wait: Wait?) {
         let startedAt = client.loop.now
         let waiter = OneShotWaiter()
         switch update({ state, _ in step(request, others, waiter, &state, now: startedAt) }) {
         case .entered(let admission): return (admission, nil)
         case .refused(let refusal): throw refusal
         case .queued(let ticket, let cause):
+            didQueue()
             do throws(Refusal) {
                 let admission = try await awaitGrant(ticket, waiter, request, for: client)
                 let wait = Wait(seconds: (client.loop.now &- startedAt).dispatchSeconds, cause: cause)
@@ -282,7 +293,7 @@ public final class Gate: Sendable {
             guard let grant else { throw hasMoved ? .moved : .queueFull }
             return Admission(ticket: ticket, grant: grant)
         case .timedOut: throw request.isRow && !request.waitsForSlot ? .full : .timedOut
-        case .clientGone: throw .clientGone
+        case .clientGone: throw Refusal(client.interruption)
         }
     }
 
@@ -359,7 +370,21 @@ public final class Gate: Sendable {
     // MARK: Closing
 
     /// Makes the gate count as busy while one that a reload has replaced still has requests.
-    package func succeed(_ old: Gate) { predecessor.withLock { $0 = old } }
+    ///
+    /// - Parameter sharesServers: whether those take this gate's slots too.
+    package func succeed(_ old: Gate, sharesServers: Bool) {
+        predecessor.withLock { $0 = old }
+        if sharesServers { old.update { state, _ in state.successor = self } }
+    }
+
+    /// Keeps one slot for each request that runs at the replaced gate.
+    @inline(never)
+    private func inherit(running: Int) {
+        update { state, _ in
+            while state.inherited.count < running { state.inherited.append(state.dispatcher.readmit(DispatchRequest())) }
+            while state.inherited.count > running { state.dispatcher.onEnd(of: state.inherited.removeLast()) }
+        }
+    }
 
     /// Whether a request is running or queued, here or at a replaced gate.
     package var isBusy: Bool {

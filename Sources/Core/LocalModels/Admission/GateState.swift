@@ -38,6 +38,9 @@ struct GateState {
     var candidates: (@Sendable () -> [Candidate])?
     /// Whether a task lets the dispatcher look at the time.
     var isTicking = false
+    /// The gate that a reload has put in this one's place at the same servers, and the slots that this one keeps for its own predecessor.
+    var successor: Gate?
+    var inherited: [Dispatcher.Ticket] = []
     var rate = ServiceRate()
     var statistics = AdmissionStatistics()
 

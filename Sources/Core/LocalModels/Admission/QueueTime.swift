@@ -15,7 +15,7 @@ public enum QueueTime {
     /// A batch row that has a slot then tries another site, whose server may have more time for it.
     static let ofRowWithSlot: UInt64 = 5_000_000_000
 
-    static func limit(for patience: Patience) -> UInt64 {
+    package static func limit(for patience: Patience) -> UInt64 {
         switch patience {
         case .brief: brief
         case .ordinary: ordinary

@@ -13,11 +13,21 @@ extension Choice {
         if let block = block(on: candidate, for: needs) { return .blocked(block) }
         if let excluded = policyExclusion(of: candidate, for: needs) { return excluded }
         if candidate.nodeState != .alive, candidate.nodeState != .suspect { return .unreachable(candidate.nodeState) }
-        if candidate.isDraining, !candidate.isLocal { return .draining }
+        if candidate.isLocal ? needs.avoidsHome : candidate.isDraining { return .draining }
         if !asIfRunning, candidate.variant.state != .running { return .notRunning(candidate.variant.state) }
         if let mismatch = mismatch(of: candidate, with: needs) { return mismatch }
         guard let now else { return nil }
         return skipReason(candidate.load.sample(), needs, now: now)
+    }
+
+    /// Whether another node can serve a request now.
+    ///
+    /// - Parameter tried: bit i is set if candidate i has failed or rejected it.
+    package func hasOtherNode(among candidates: [Candidate], for needs: RequestNeeds, tried: UInt64 = 0, now: UInt64) -> Bool {
+        candidates.indices.contains { index in
+            guard tried & (1 << UInt64(index)) == 0, !candidates[index].isLocal else { return false }
+            return exclusion(of: candidates[index], for: needs, now: now) == nil
+        }
     }
 
     /// The `Candidate.tag` of each candidate that a request may not move to, even if it is free. `FreeSite` checks its health at the move.

@@ -22,6 +22,8 @@ public struct RequestNeeds: Sendable {
     public var followsCaches = false
     /// Whether its user has many more requests open than others, and so gets throughput instead of a short wait.
     public var isHeavy = false
+    /// Whether this node's own model is excluded, because the node is drained or stopping and another can serve the request.
+    public var avoidsHome = false
     /// Whether the caller accepts embeddings from any variant.
     public var mayChangeVariant = false
     /// The requesting user. If nil, only models that are open to everyone are eligible.

@@ -103,6 +103,7 @@ struct EligibilityFilter {
         isPlain =
             needs.sites == nil && needs.blocks == nil && needs.data.isEmpty && !needs.namesVariant
             && needs.variant == nil && needs.endpoint == nil && needs.policy != .pinned && !needs.asksToThink
+            && !needs.avoidsHome
         needsVouching = !needs.ignoresAccess && needs.user != nil
     }
 

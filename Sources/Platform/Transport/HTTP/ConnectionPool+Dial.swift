@@ -1,7 +1,7 @@
 /// Callers that find no idle connection wait in a queue, and take whichever connection is free first: a new one or a released one. Dials belong to
 /// the pool, so one that its caller no longer needs serves the next.
 extension ConnectionPool {
-    /// The longest wait for a connection to an upstream that keeps serving others, in nanoseconds.
+    /// The longest wait of the node's own traffic for an upstream that keeps serving others, in nanoseconds. A request has its deadline.
     private static let maxWait: UInt64 = 30_000_000_000
 
     func awaitConnection(_ entry: UpstreamConnections, fresh: Bool, for client: RequestCancellation?, deadline: UInt64)
@@ -27,7 +27,7 @@ extension ConnectionPool {
     private func wait(_ waiter: ConnectionWaiter, at upstream: Upstream, for client: RequestCancellation, deadline: UInt64)
         async
     {
-        let limit = min(deadline, waiter.since &+ max(Self.maxWait, upstream.settings.connectTimeout))
+        let limit = waiter.isRequest ? deadline : min(deadline, waiter.since &+ max(Self.maxWait, upstream.settings.connectTimeout))
         func wakeAt() -> UInt64 {
             min(limit, max(waiter.since, upstream.link.suppliedAt) &+ upstream.settings.connectTimeout)
         }

@@ -77,17 +77,28 @@ extension HTTPExchange {
     }
 
     /// Sends `100 Continue`, unless reading the body has done so.
-    public func sendContinue() async throws(TransportError) {
-        guard !body.sentContinue, responseState == .none else { return }
+    ///
+    /// - Parameter again: whether to send it even then.
+    public func sendContinue(again: Bool = false) async throws(TransportError) {
+        guard again || !body.sentContinue, responseState == .none else { return }
         body.sentContinue = true
         stream.output.append("HTTP/1.1 100 Continue\r\n\r\n")
         try await stream.flush()
     }
 
-    /// Sends `103` (RFC 8297) if that needs no waiting, and the response has not begun.
-    public func sendEarlyHints() {
+    /// An interim response to another node.
+    public enum Notice: Int {
+        /// The server has died under the request, and another gets it. The code is that of Early Hints (RFC 8297).
+        case crashed = 103
+        /// The request waits, until `100 Continue`. HTTP has no code for this, and clients ignore those that they do not know.
+        case waiting = 199
+    }
+
+    /// Sends a notice if that needs no waiting, and the response has not begun.
+    public func send(_ notice: Notice) {
         guard !isHeadCommitted, stream.isOpen, !stream.isWriting, stream.isSocketWritable else { return }
-        if !stream.sendNow("HTTP/1.1 103 Early Hints\r\n\r\n") { stream.fail(.connectionLost) }
+        let head: StaticString = notice == .crashed ? "HTTP/1.1 103 Early Hints\r\n\r\n" : "HTTP/1.1 199 Waiting\r\n\r\n"
+        if !stream.sendNow(head) { stream.fail(.connectionLost) }
     }
 
     /// Sends one interim response now.

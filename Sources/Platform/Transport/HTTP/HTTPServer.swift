@@ -127,6 +127,7 @@ final class HTTPServerConnection {
         exchange.lastSentAt = exchange.startedAt
         // Our certificate was renewed, so make the client reconnect for further requests.
         if generation != service.secured.generation { exchange.closesAfter = true }
+        if service.isCrowded { exchange.closesAfter = true }
         await service.handler.handle(exchange)
         isIdle = true
         usedAt = worker.loop.now

@@ -44,6 +44,8 @@ public final class HTTPService: Sendable {
     let maximumConnections: Limit
     /// Whether an address may front many clients. Only such addresses and loopback may use more than a quarter of `maximumConnections`.
     let isShared: @Sendable (SocketAddress) -> Bool
+    /// The node's waiting requests. They have their own fair limit, so an address may have as many connections beyond its quarter.
+    private let waitingCount: @Sendable () -> Int
     /// The node-wide memory budget for buffered bodies, shared between listeners.
     public let memory: MemoryBudget
     /// Which addresses may connect; nil: all.
@@ -64,9 +66,11 @@ public final class HTTPService: Sendable {
         timeouts: HTTPServerTimeouts = HTTPServerTimeouts(), maximumConnections: Limit = Limit(10_000),
         memory: MemoryBudget = MemoryBudget(bytes: 512 << 20), admits: (@Sendable (SocketAddress) -> Bool)? = nil,
         isShared: @escaping @Sendable (SocketAddress) -> Bool = { _ in false },
+        waitingCount: @escaping @Sendable () -> Int = { 0 },
         onShortage: @escaping @Sendable () -> Void = {}, onRefusal: @escaping @Sendable () -> Void = {},
         onShed: @escaping @Sendable () -> Void = {}
     ) {
+        self.waitingCount = waitingCount
         self.onShed = onShed
         self.onRefusal = onRefusal
         self.onShortage = onShortage
@@ -94,9 +98,10 @@ public final class HTTPService: Sendable {
         guard connections.add(1, ordering: .relaxed).newValue <= maxConnections else { return refuseConnection() }
         guard let address, !address.isLoopback, !isShared(address) else { return Slot() }
         let network = address.network
+        let maxOfNetwork = max(1, maxConnections / 4) + waitingCount()
         let isWithinLimit = networks.withLock { networks in
             let count = networks[network, default: 0] + 1
-            guard count <= max(1, maxConnections / 4) else { return false }
+            guard count <= maxOfNetwork else { return false }
             networks[network] = count
             return true
         }
@@ -122,6 +127,12 @@ public final class HTTPService: Sendable {
             let count = networks[network, default: 0] - 1
             networks[network] = count > 0 ? count : nil
         }
+    }
+
+    /// Whether connections are closed after their response. Idle ones and waiting requests together must leave room for new clients.
+    var isCrowded: Bool {
+        let maxIdle = maximumConnections.value * 2 / 5
+        return openConnections > maxIdle && openConnections - waitingCount() > maxIdle
     }
 
     public var openConnections: Int { connections.load(ordering: .relaxed) }

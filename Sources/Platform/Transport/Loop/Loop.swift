@@ -176,7 +176,7 @@ public final class Loop: SerialExecutor, TaskExecutor, @unchecked Sendable {
     }
 
     /// Lets every connection that is ready have its turn first.
-    func yield() async {
+    public func yield() async {
         assertCurrent()
         await withUnsafeContinuation { yielded.append($0) }
     }

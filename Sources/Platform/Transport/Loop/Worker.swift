@@ -8,7 +8,8 @@ public final class WorkerContext {
     public let index: Int
     public let pool: ConnectionPool
     let dateHeader: DateHeaderCache
-    fileprivate weak var worker: Worker?
+    /// Unlike the context, other threads may use it.
+    public fileprivate(set) weak var worker: Worker?
     /// Per-worker objects of higher layers, keyed by type. There are only a few, so a linear search beats a dictionary.
     private var attachments: [(type: ObjectIdentifier, object: AnyObject)] = []
 

@@ -182,6 +182,9 @@ public enum Descriptors {
         maxOpen.store(Int(min(mesh_descriptor_limit(), 1 << 30)), ordering: .relaxed)
     }
 
+    /// Those that waiting requests may hold. With these, descriptors are not scarce yet.
+    public static var forWaitingRequests: Int { limit / 3 * 2 }
+
     /// Whether descriptors are so scarce that a new client must evict an idle one.
     static func isScarce(_ descriptor: Int32) -> Bool { descriptor >= limit / 4 * 3 }
     static func allowsOutgoing(_ descriptor: Int32) -> Bool { descriptor < limit - min(limit / 8, 128) }

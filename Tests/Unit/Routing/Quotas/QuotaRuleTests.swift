@@ -74,8 +74,3 @@ private let cases: [SubjectCase] = [
     let hashes = Set((keys + projects + peers).map(\.hashValue))
     #expect(hashes.count == 3000)
 }
-
-@Test func theExpectedAmountIsCappedAtTheLimit() {
-    let guessed = TokenEstimate(expected: 1100, minimum: 100)
-    #expect(guessed.within(2000) == 1100 && guessed.within(500) == 500 && guessed.within(50) == 100)
-}

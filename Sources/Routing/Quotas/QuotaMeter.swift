@@ -1,0 +1,230 @@
+import Base
+import Gossip
+
+/// One limit that a request must fit within.
+final class QuotaMeter: Sendable {
+    enum Count: Sendable {
+        case counted(QuotaCounter, QuotaKey.Unit, QuotaKey.Window)
+        case inFlight(InFlightCount)
+    }
+
+    enum Decision {
+        case taken(ReservedTokens, QuotaStatus)
+        case refused(QuotaRefusal.Reason, QuotaStatus)
+    }
+
+    /// Batch lines leave a minute's limit divided by this number to other requests.
+    private static let headroomDivisor = 4
+
+    /// The rule and the subject, as text for messages.
+    let rule: String
+    let subject: String
+    let limit: Int
+    let count: Count
+    let cachedTokenWeight: Double
+    /// Whether it does not count the requests for some other model.
+    let isOfModel: Bool
+
+    init(rule: String, subject: String, limit: Int, count: Count, cachedTokenWeight: Double = 1, isOfModel: Bool = false) {
+        self.cachedTokenWeight = cachedTokenWeight
+        self.rule = rule
+        self.subject = subject
+        self.limit = limit
+        self.count = count
+        self.isOfModel = isOfModel
+    }
+
+    /// The same for all meters that share a count.
+    var identity: ObjectIdentifier {
+        switch count {
+        case .counted(let counter, _, _): ObjectIdentifier(counter.local)
+        case .inFlight(let running): ObjectIdentifier(running)
+        }
+    }
+
+    var stage: QuotaStage { if case .counted(_, .requests, _) = count { .arrival } else { .start } }
+
+    /// What a request needs at least.
+    func amount(_ tokens: TokenEstimate) -> Int { if case .counted(_, .tokens, _) = count { tokens.minimum } else { 1 } }
+
+    /// Why a request can never pass, if so.
+    func permanentRefusal(of tokens: TokenEstimate) -> QuotaRefusal.Reason? {
+        if limit == 0 { return .nothing }
+        guard case .counted(_, .tokens, let window) = count, window != .minute else { return nil }
+        return tokens.minimum > limit ? .tooLarge : nil
+    }
+
+    func status(now: UInt64) -> QuotaStatus {
+        switch count {
+        case .counted(let counter, _, _): counter.status(nowMilliseconds: now)
+        case .inFlight(let running): QuotaStatus(limit: limit, remaining: limit - running.value, resetSeconds: 0)
+        }
+    }
+
+    /// - Parameters: as for `QuotaRules.take`.
+    func take(_ tokens: TokenEstimate, leavesHeadroom: Bool, now: UInt64, deadline: UInt64) async -> Decision {
+        switch count {
+        case .inFlight(let running):
+            return running.begin(limit: limit) ? .taken(ReservedTokens(), status(now: now)) : .refused(.busy, status(now: now))
+        case .counted(let counter, let unit, let window):
+            let amount = unit == .tokens ? min(max(tokens.minimum, tokens.expected), limit) : 1
+            if leavesHeadroom, window == .minute, !hasHeadroom(after: amount, now: now) {
+                return .refused(unit == .tokens && counter.local.reserved.amount > 0 ? .busy : .spent, status(now: now))
+            }
+            if unit == .tokens { return await reserve(amount, of: counter, for: tokens, now: now, deadline: deadline) }
+            switch await counter.take(amount, nowMilliseconds: now, deadline: deadline) {
+            case .taken(let status): return .taken(ReservedTokens(), status)
+            case .refused(let status): return .refused(.spent, status)
+            }
+        }
+    }
+
+    /// An unused limit lets through a request that needs nearly all of it.
+    private func hasHeadroom(after amount: Int, now: UInt64) -> Bool {
+        let remaining = status(now: now).remaining
+        return remaining == limit || remaining - amount >= limit / Self.headroomDivisor
+    }
+
+    private func reserve(_ amount: Int, of counter: QuotaCounter, for tokens: TokenEstimate, now: UInt64, deadline: UInt64)
+        async -> Decision
+    {
+        // A minute's excess is paid off in the next minutes. That of a day or a month is lost.
+        let longest = counter.key.window == .minute ? nil : tokens.longest
+        var own = ReservedTokens(amount: amount, doubt: max((longest ?? 0) - amount, 0))
+        let before = counter.local.addReserved(own)
+        if own.doubt > 0, before.amount > 0, before.doubt + own.doubt + amount > status(now: now).remaining {
+            counter.local.addReserved(-own)
+            return .refused(.busy, status(now: now))
+        }
+        let refused: QuotaStatus
+        switch await counter.take(amount, nowMilliseconds: now, deadline: deadline) {
+        case .taken(let status): return .taken(own, status)
+        case .refused(let status): refused = status
+        }
+        let others = max(before.amount, counter.local.reserved.amount - amount)
+        let least = leastAmount(for: tokens, isShared: counter.isShared)
+        // A guess must not keep a request from the last tokens.
+        if others == 0, (least..<amount).contains(refused.remaining),
+            case .taken(let status) = await counter.take(refused.remaining, nowMilliseconds: now, deadline: deadline)
+        {
+            counter.local.addReserved(ReservedTokens(amount: refused.remaining - amount))
+            own.amount = refused.remaining
+            return .taken(own, status)
+        }
+        counter.local.addReserved(-own)
+        return .refused(others > 0 && refused.remaining + others >= least ? .busy : .spent, refused)
+    }
+
+    /// A request that is larger than a minute's limit needs all of it. Other nodes never lend all of a shared one.
+    private func leastAmount(for tokens: TokenEstimate, isShared: Bool) -> Int {
+        max(tokens.minimum < limit ? tokens.minimum : limit / (isShared ? 2 : 1), 1)
+    }
+
+    /// - Parameters:
+    ///   - used: the tokens that the request used, or nil if it does not count.
+    ///   - cached: those among them that the server had in its cache.
+    func settle(_ reserved: ReservedTokens, used: Int?, cached: Int = 0, takenAt: UInt64, now: UInt64) {
+        switch count {
+        case .inFlight(let running): running.end()
+        case .counted(let counter, .requests, _): if used == nil { counter.settle(-1, nowMilliseconds: takenAt) }
+        case .counted(let counter, .tokens, _):
+            let discount = Int(Double(cached) * (1 - cachedTokenWeight))
+            let difference = (used ?? 0) - discount - reserved.amount
+            if difference > 0 { counter.charge(difference, nowMilliseconds: now) }
+            if difference < 0 { counter.settle(difference, nowMilliseconds: takenAt) }
+            counter.local.addReserved(-reserved)
+        }
+    }
+}
+
+/// When a limit counts a request.
+public struct QuotaStage: OptionSet, Sendable {
+    public let rawValue: UInt8
+
+    /// For the limits on requests a minute.
+    public static let arrival = QuotaStage(rawValue: 1)
+    /// When it leaves the queue: for the limits on tokens and on concurrent requests.
+    public static let start = QuotaStage(rawValue: 2)
+    public static let both: QuotaStage = [.arrival, .start]
+
+    public init(rawValue: UInt8) { self.rawValue = rawValue }
+}
+
+/// What requests that have not ended hold of a limit on tokens.
+struct ReservedTokens: Sendable {
+    /// What they have taken from its count.
+    var amount = 0
+    /// What answers of unknown length may need beyond that. It is not taken, so that no node borrows for a guess.
+    var doubt = 0
+
+    static prefix func - (tokens: ReservedTokens) -> ReservedTokens {
+        ReservedTokens(amount: -tokens.amount, doubt: -tokens.doubt)
+    }
+}
+
+/// A request's reservation on the quotas that apply to it.
+public struct QuotaReservation: Sendable {
+    let queue: QuotaQueue
+    var parts: [(meter: QuotaMeter, reserved: ReservedTokens)] = []
+    public internal(set) var appliedQuotas: AppliedQuotas
+
+    var meters: [QuotaMeter] { parts.map(\.meter) }
+
+    /// Replaces the reserved estimate with the actual usage. Call this once, when the request has ended.
+    ///
+    /// - Parameters:
+    ///   - used: the tokens used, or nil if the request never ran and does not count.
+    ///   - cached: those among them that the server had in its cache.
+    ///   - now: milliseconds since 1970; nil for the time of the reservation.
+    public func settle(_ used: Int?, cached: Int = 0, now: UInt64? = nil) {
+        let takenAt = appliedQuotas.at
+        for (meter, reserved) in parts {
+            meter.settle(reserved, used: used, cached: used == nil ? 0 : cached, takenAt: takenAt, now: now ?? takenAt)
+            queue.wakeFirst(at: meter)
+        }
+    }
+
+    /// Removes the part that a waiting request does not hold, and returns it.
+    mutating func removeStart() -> QuotaReservation {
+        var start = self
+        start.parts.removeAll { $0.meter.stage != .start }
+        parts.removeAll { $0.meter.stage == .start }
+        return start
+    }
+}
+
+/// The status of a request's quotas at its arrival, for reporting to the client. For each unit it holds the quota closest to exhaustion.
+public struct AppliedQuotas: Sendable {
+    /// Milliseconds since 1970.
+    public let at: UInt64
+    public private(set) var requests: QuotaStatus?
+    public private(set) var tokens: QuotaStatus?
+
+    init(at: UInt64) { self.at = at }
+
+    /// The status for a request that reserved nothing.
+    init(_ meters: [QuotaMeter], at: UInt64) {
+        self.init(at: at)
+        for meter in meters {
+            if case .counted(let counter, _, _) = meter.count { record(counter.status(nowMilliseconds: at), of: meter) }
+        }
+    }
+
+    mutating func record(_ status: QuotaStatus, of meter: QuotaMeter) {
+        guard case .counted(_, let unit, _) = meter.count else { return }
+        switch unit {
+        case .requests: requests = nearest(requests, status)
+        case .tokens: tokens = nearest(tokens, status)
+        }
+    }
+
+    private func nearest(_ known: QuotaStatus?, _ status: QuotaStatus) -> QuotaStatus {
+        guard let known, known.share <= status.share else { return status }
+        return known
+    }
+}
+
+extension QuotaStatus {
+    /// The fraction of the limit that remains.
+    fileprivate var share: Double { limit > 0 ? Double(remaining) / Double(limit) : 0 }
+}
