@@ -32,7 +32,7 @@ from storm.history import (
 from storm.labels import describe_data
 from storm.monitor import add_finding
 from storm.rules.resources import GROWTH_MARGINS
-from storm.topology import LABEL, LIMITED_USER, ON_SITE_LABEL, REQUESTS_PER_MINUTE, answer_word
+from storm.topology import LABEL, LIMITED_USER, ON_SITE_LABEL, QUEUE_USER, REQUESTS_PER_MINUTE, answer_word
 
 
 def words(prompt, *positions):
@@ -170,7 +170,18 @@ def key_history(action, away, status):
                 KeyCall(KeyAction.USE, "k1", "alpha/n2", 102, 103, status))]
 
 
+def queued(runs=1, requests=1, tokens=3):
+    """One answered request of a long queue, and what the servers and the accounts make of it."""
+    run = Execution("q1", "beta", "shared", "shared-1", 100, 101, 100.2, Outcome.ANSWERED)
+    return [add("requests", answered("q1", QUEUE_USER)), add("executions", *[run] * runs),
+            edit("books", requests_by_user={"ada": 1, QUEUE_USER: requests}, output_tokens_by_user={QUEUE_USER: tokens})]
+
+
 BROKEN = [
+    ("each_request_has_one_outcome", queued(runs=2)),
+    ("each_request_has_one_outcome", queued(requests=2)),
+    ("charges_are_the_servers_counts", queued(tokens=6)),
+    ("charges_are_the_servers_counts", queued(tokens=2)),
     ("revoked_keys_stay_revoked", key_history(KeyAction.REVOKE, [], 200)),
     ("new_keys_work_at_each_replica", key_history(KeyAction.MAKE, [], 401)),
     ("no_server_idles", LATE_BESIDE_AN_IDLE_SERVER),
@@ -263,6 +274,7 @@ BROKEN = [
 ]
 
 ALLOWED = {
+    "a request of a long queue": queued(),
     "a revocation names the replica that it has missed": key_history(KeyAction.REVOKE, ["alpha/n2"], 200),
     "a new key is unknown to a replica that was away": key_history(KeyAction.MAKE, ["alpha/n2"], 401),
     "a wait while all servers are busy": [

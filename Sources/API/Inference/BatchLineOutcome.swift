@@ -56,6 +56,8 @@ package enum BatchLineOutcome: Equatable, Sendable {
 package final class BatchLineAttempt {
     /// Whether the line is queued if no slot is free. Otherwise it is rejected, and sent again later.
     package var mayQueue = false
+    /// Whether its batch's creator may still run it.
+    package var areTermsValid: (() -> Bool)?
     /// The label of the stored responses that the line continues or refers to. Its result has that label too.
     package internal(set) var inheritedLabel = DataLabel()
     /// The defaults of a model group that were added to the line, as a JSON object.

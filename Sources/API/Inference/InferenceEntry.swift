@@ -71,7 +71,6 @@ extension NodeAPI {
     struct Prepared {
         let request: InferenceRequest
         let routes: ModelRoutes
-        let size: RequestSize
         /// Set for a request for vectors until it is bound to a variant.
         let vectorName: String?
     }
@@ -288,6 +287,7 @@ extension NodeAPI {
         request.key = call.caller?.key?.id
         request.project = parsed.draft.project
         request.lengths = lengths
+        request.size = RequestSize(scan, route, at: routes)
         meshState.indexPrompt(of: request, scan, at: routes)
         if scan.isFlexible || call.isBatchLine { request.priority = .batch }
         if let attempt = call.lineAttempt {
@@ -295,12 +295,13 @@ extension NodeAPI {
             request.backlog = call.backlog
             request.history = attempt.history
             request.isRetried = attempt.record
+            request.areStoredTermsValid = attempt.areTermsValid
         }
         request.resumes = parsed.draft.resumes
         request.isShared = call.isShared
         if recorder.recordsUsage || meshState.quotas?.isEmpty == false { request.requestUsageEvent(scan, bytes) }
         return Prepared(
-            request: request, routes: routes, size: RequestSize(scan, route, at: routes),
+            request: request, routes: routes,
             vectorName: route.makesVectors ? parsed.vectorName(in: call) : nil)
     }
 

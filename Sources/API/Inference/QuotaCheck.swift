@@ -5,7 +5,6 @@ import Dialects
 import Gossip
 import LocalModels
 import Routing
-import Selection
 import Transport
 
 extension NodeAPI {
@@ -15,24 +14,15 @@ extension NodeAPI {
         meshState.quotas?.isEmpty == false || call.caller?.key?.limits.tokensPerDay != nil
     }
 
-    private func quotaRequest(of call: Call, model: String, parent: String?, project: String?) -> QuotaRequest {
-        QuotaRequest(
-            user: call.caller?.user, key: call.caller?.key?.id, keyTokensPerDay: call.caller?.key?.limits.tokensPerDay,
-            project: project, model: model, parent: parent)
-    }
-
     /// Counts a request against its quotas, before it is routed. The router lets it wait for those that others hold.
     ///
     /// - Throws: 429, in the form that OpenAI's and Anthropic's clients expect.
     @inline(never)
     func claimQuotas(for prepared: Prepared, _ call: Call) async throws(APIError) {
-        guard let quotas = meshState.quotas else { return }
-        let (request, routes) = (prepared.request, prepared.routes)
-        let counted = quotaRequest(of: call, model: routes.id, parent: routes.parent, project: request.project)
-        let claim = QuotaClaim(counted, under: quotas, leavesHeadroom: call.isBatchLine) {
-            [size = prepared.size, lengths = meshState.lengths, key = request.lengths] in
-            size.estimate(typicalOutputTokens: lengths.upperEstimate(of: key))
-        }
+        let request = prepared.request
+        let keyLimit = call.caller?.key?.limits.tokensPerDay
+        guard let claim = meshState.quotaClaim(for: request, from: nil, parent: prepared.routes.parent, keyTokensPerDay: keyLimit)
+        else { return }
         do throws(QuotaRefusal) {
             try await claim.arrive(mayWait: call.lineAttempt == nil, hasOtherModel: request.fallback.hasRunningMember)
         } catch {
@@ -52,10 +42,12 @@ extension NodeAPI {
         _ call: Call, model: String, parent: String? = nil, project: String?, _ tokens: TokenEstimate
     ) async throws(APIError) -> QuotaReservation? {
         guard let quotas = meshState.quotas, hasQuotas(call) else { return nil }
+        let request = QuotaRequest(
+            user: call.caller?.user, key: call.caller?.key?.id, keyTokensPerDay: call.caller?.key?.limits.tokensPerDay,
+            project: project, model: model, parent: parent)
         do throws(QuotaRefusal) {
             let reservation = try await quotas.take(
-                quotaRequest(of: call, model: model, parent: parent, project: project), tokens,
-                now: mesh_realtime_ns() / 1_000_000, deadline: call.worker.loop.now &+ QuotaRules.peerTimeoutNanoseconds)
+                request, tokens, now: mesh_realtime_ns() / 1_000_000, deadline: call.worker.loop.now &+ QuotaRules.peerTimeoutNanoseconds)
             call.quotas = reservation?.appliedQuotas
             return reservation
         } catch {
@@ -68,41 +60,6 @@ extension NodeAPI {
 extension TokenEstimate {
     /// The estimate for a request of unknown size, which needs at least one token.
     package static let any = TokenEstimate(expected: 1, minimum: 1)
-}
-
-/// What a request's body says about the tokens that it will use.
-struct RequestSize {
-    /// The minimum output tokens assumed for a request that sets no limit.
-    private static let assumedOutputTokens = 1024
-    /// The context assumed for a model that does not tell its own.
-    private static let assumedContextTokens = 131_072
-    private static let maxOutputTokens = 1 << 40
-
-    private let promptTokens: Int
-    private let choices: Int
-    /// Nil if the request sets no limit.
-    private let outputLimit: Int?
-    private let contextTokens: Int
-
-    /// Routes that generate no text count only the prompt.
-    init(_ scan: InferenceBody, _ route: InferenceRoute, at routes: ModelRoutes) {
-        promptTokens = scan.estimatedPromptTokens
-        choices = max(scan.choices, 1)
-        outputLimit = route.generatesText ? scan.maxTokens : 0
-        contextTokens = routes.longestContext == .max ? Self.assumedContextTokens : routes.longestContext
-    }
-
-    /// - Parameter typicalOutputTokens: a length that nearly all of this model's responses to this user stay below; nil if unknown.
-    func estimate(typicalOutputTokens: Int?) -> TokenEstimate {
-        if let outputLimit { return TokenEstimate(expected: total(outputLimit), minimum: total(outputLimit)) }
-        return TokenEstimate(
-            expected: total(max(Self.assumedOutputTokens, typicalOutputTokens ?? 0)), minimum: promptTokens,
-            longest: typicalOutputTokens == nil ? total(max(contextTokens - promptTokens, 0)) : nil)
-    }
-
-    private func total(_ outputTokens: Int) -> Int {
-        promptTokens + min(min(outputTokens, Self.maxOutputTokens) * choices, Self.maxOutputTokens)
-    }
 }
 
 extension APIError {

@@ -22,7 +22,7 @@ extension NodeAPI {
     func dispatch(_ prepared: Prepared, asVectorsOf name: String, _ call: Call) async throws(APIError) {
         let request = prepared.request
         try rejectSuccessor(prepared.routes, of: name)
-        let bound = Prepared(request: request, routes: prepared.routes, size: prepared.size, vectorName: nil)
+        let bound = Prepared(request: request, routes: prepared.routes, vectorName: nil)
         if request.needs.variant == nil, let id = request.needs.variantID {
             request.needs.variant = prepared.routes.candidates.weights(named: id).map { VariantBinding($0, .same) }
         }

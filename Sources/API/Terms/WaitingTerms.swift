@@ -8,7 +8,6 @@ import Trust
 
 /// Checks a request that has waited, as if it arrived now.
 extension NodeAPI: TermsChecker {
-    /// Stored work has no token in its head: its terms are checked at each attempt.
     package func checkAgain(_ request: InferenceRequest) async -> RoutingFailure? {
         let inFlight = request.inFlight
         guard let user = request.needs.user, let range = bearerToken(inFlight.client) else { return nil }

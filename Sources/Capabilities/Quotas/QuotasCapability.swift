@@ -37,17 +37,23 @@ package struct QuotasCapability: Capability {
                 response: .of(OwnQuotas.self)))
         registry.peerRoutes += [service.route(node.trust), service.ledger.monthRoute]
         registry.replicas.answer(Self.inFlight) { query, _ in meshState.quotas?.answer(query) }
+        registry.replicas.answer(Self.part) { quota, _ in meshState.quotas?.part(of: quota) }
         registry.metrics.append(addMetrics)
     }
 
     /// A request waits for the answers, and goes on without those that are late.
     private static let inFlight = ReplicaQuestion<InFlightQuery, Int>("inFlight", timeoutSeconds: 1)
+    private static let part = ReplicaQuestion<Quota, QuotaPart>("quotaPart", timeoutSeconds: 1)
 
     package func start() {
         service.start(mesh, meshState, node.trust)
-        meshState.quotas?.connectReplicas { query in
-            await api.askReplicas(Self.inFlight, query).answers.reduce(0) { $0 + Int(UInt32(clamping: $1.answer)) }
-        }
+        let api = api
+        meshState.quotas?.connect(
+            QuotaReplicas { query in
+                await api.askReplicas(Self.inFlight, query).answers.reduce(0) { $0 + Int(UInt32(clamping: $1.answer)) }
+            } parts: { quota in
+                await api.askReplicas(Self.part, quota).answers.map(\.answer)
+            })
     }
 
     package func prepareReload(_ next: NodeConfiguration) -> () -> Void { { meshState.quotas?.replace(with: next.quotas) } }

@@ -110,6 +110,10 @@ public struct QuotaKey: Hashable, Codable, Sendable {
 
     var isSendable: Bool { rule.utf8.count + subject.utf8.count + (site?.utf8.count ?? 0) <= Self.maxTextBytes }
 
+    /// Whether its nodes give each other whatever they have not used, even what they have borrowed. They trust each other, as one site's.
+    /// A minute's leases end too soon for that to matter.
+    var isPooled: Bool { site != nil && window == .day }
+
     /// Whether the key belongs to one person or program, which is active at few sites.
     var isPersonal: Bool { subject.hasPrefix("user:") || subject.hasPrefix("key:") }
 
@@ -166,6 +170,15 @@ public struct QuotaStatus: Sendable, Equatable {
         self.remaining = remaining
         self.resetSeconds = resetSeconds
     }
+}
+
+/// One node's part of a shared limit.
+public struct QuotaPart: Codable, Sendable, Equatable {
+    /// Of the whole window. For a month, this is what the earlier days have left.
+    public var limit: Int
+    public var taken: Int
+    /// What it can take without asking others. Negative if it has taken more.
+    public var available: Int
 }
 
 /// The result of taking from a limit.

@@ -4,9 +4,11 @@ struct QuotaAccount: Sendable {
     static let maxAmount = 1 << 50
     /// An exhausted lender is asked again after the window length divided by this, or after a minute at most.
     private static let retryDivisor: UInt64 = 12
+    /// The same for a lender of a pooled limit, which may have more whenever one of its requests ends.
+    private static let pooledRetryMilliseconds: UInt64 = 1000
     /// Borrow ahead by the expected use in one window divided by this.
     private static let borrowAheadDivisor = 30.0
-    /// From other sites, a node keeps its share divided by this, or its expected need if that is larger, and may lend the rest.
+    /// A node keeps its share divided by this, or its expected need if that is larger, and may lend the rest.
     private static let reserveDivisor = 32
 
     private(set) var quota: Quota
@@ -58,7 +60,10 @@ struct QuotaAccount: Sendable {
 
     var available: Int { max(share + borrowed, emergencyShare) - lent - taken }
     private var use: LeftWindows.Use { LeftWindows.Use(window: window, taken: taken, lent: lent, borrowed: borrowed) }
-    private var retryMilliseconds: UInt64 { min(windowMilliseconds / Self.retryDivisor, 60_000) }
+    private var isPooled: Bool { quota.key.isPooled }
+    private var retryMilliseconds: UInt64 {
+        isPooled ? Self.pooledRetryMilliseconds : min(windowMilliseconds / Self.retryDivisor, 60_000)
+    }
 
     /// Advances the time and applies a changed limit.
     mutating func update(limit: Int, now: UInt64) {
@@ -96,7 +101,7 @@ struct QuotaAccount: Sendable {
         // The membership changed, so there may be new lenders.
         exhaustedUntil = 0
         // A borrower may have named any limit; that must not make our balance negative.
-        if isLimitNew {
+        if isLimitNew, !isPooled {
             let maximum = share - share / Self.reserveDivisor
             (lent, lentAhead) = (min(lent, maximum), min(lentAhead, maximum))
         }
@@ -123,7 +128,8 @@ struct QuotaAccount: Sendable {
     func status(now: UInt64) -> QuotaStatus {
         let end = quota.key.window.start(of: window &+ 1 &+ UInt64(debt / max(quota.limit, 1)))
         // Count what other nodes could still lend, unless they are known to be exhausted.
-        let maximum = now < exhaustedUntil ? available : max(available, quota.limit - taken - lent)
+        let elsewhere = isPooled ? max(lent - borrowed, 0) : lent
+        let maximum = now < exhaustedUntil ? available : max(available, quota.limit - taken - elsewhere)
         return QuotaStatus(
             limit: quota.limit, remaining: max(0, maximum), resetSeconds: end > now ? Double(end - now) / 1000 : 0)
     }
@@ -141,7 +147,8 @@ struct QuotaAccount: Sendable {
     /// The most that a lender may still have for us; 0 if it should not be asked now.
     func room(_ node: NodeID, share: Int, now: UInt64) -> Int {
         guard let lender = lenders.first(where: { $0.node == node }) else { return share }
-        return lender.requested == 0 && lender.exhaustedUntil <= now ? share - lender.granted : 0
+        guard lender.requested == 0, lender.exhaustedUntil <= now else { return 0 }
+        return isPooled ? share : share - lender.granted
     }
 
     /// Number of exhausted lenders. The more there are, the more lenders are asked in parallel.
@@ -167,7 +174,9 @@ struct QuotaAccount: Sendable {
     mutating func receive(_ amount: Int, of requested: Int, from node: NodeID, now: UInt64) -> Int {
         guard let index = lenders.firstIndex(where: { $0.node == node }) else { return 0 }
         // A node never holds more than the whole limit, whatever lenders grant.
-        let taken = max(0, min(amount, lenders[index].share - lenders[index].granted, quota.limit - share - borrowed))
+        let room = quota.limit - share - borrowed
+        let maximum = isPooled ? room + lent : min(lenders[index].share - lenders[index].granted, room)
+        let taken = max(0, min(amount, maximum))
         lenders[index].granted += taken
         lenders[index].requested = 0
         if taken < requested { lenders[index].exhaustedUntil = now &+ retryMilliseconds }
@@ -195,12 +204,16 @@ struct QuotaAccount: Sendable {
         let isAhead = window == self.window &+ 1
         guard isAhead || window == self.window else { return 0 }
         let amount = Self.clamped(amount)
+        if isPooled, requester.isOwnSite, !isAhead {
+            let granted = max(min(amount, share + borrowed - lent - taken), 0)
+            lent += granted
+            return granted
+        }
         borrowers.recordDemand(requester.site, wants: amount, isAhead: isAhead)
         let totalShare = isAhead ? next : share
         let fractionLeft = isAhead ? 1 : 1 - elapsed(now: now)
         let spare = isAhead ? next - lentAhead : min(available, share - lent)
-        let minReserve = requester.isOwnSite ? 0 : totalShare / Self.reserveDivisor
-        let ownReserve = max(isAhead ? taken : likelyNeed(now: now), minReserve)
+        let ownReserve = max(isAhead ? taken : likelyNeed(now: now), totalShare / Self.reserveDivisor)
         let reserved = borrowers.reserved(
             from: requester.site, of: totalShare - ownReserve, fractionLeft: fractionLeft, isAhead: isAhead)
         let room =

@@ -73,6 +73,10 @@ public struct QuotaMachine: Sendable {
         withAccount(of: key, limit: limit, wall: wall) { $0.status(now: wall) }
     }
 
+    public mutating func part(of key: QuotaKey, limit: Int, wall: UInt64) -> QuotaPart {
+        withAccount(of: key, limit: limit, wall: wall) { QuotaPart(limit: limit, taken: $0.taken, available: $0.available) }
+    }
+
     /// Reports for the limits with any amount taken, lent or borrowed. Unordered.
     public func reports(wall: UInt64) -> [QuotaReport] { accounts.accounts.compactMap { QuotaReport($0, wall: wall) } }
 

@@ -285,6 +285,11 @@ extension QuotaMembers {
     ///
     /// The order depends on the requester, so that two borrowers do not start with the same lender.
     func lenders(_ stableHash: UInt64, limit: Int, _ key: QuotaKey, _ number: UInt64) -> [(id: NodeID, share: Int)] {
+        if key.isPooled {
+            // Any of them may have borrowed all of it.
+            let others = byName.values.filter { $0.isAlive && $0.id.site == key.site }
+            return others.sorted { mix64($0.hash ^ me) < mix64($1.hash ^ me) }.map { ($0.id, limit) }
+        }
         var weights = counted(key, number).map { Self.weight(stableHash, $0) }
         if owns(key, number) { weights.append(Self.weight(stableHash, me)) }
         weights.sort(by: >)

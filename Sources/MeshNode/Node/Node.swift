@@ -248,6 +248,7 @@ final class Node {
             written = change.next
             // Whoever has asked for the reload may send a request for a new model as soon as it is answered.
             Blocking.run { [backends] in await backends.publishModels() }
+            api.waiting.review(on: environment.workers)
             return .success(report(change))
         } catch {
             for line in error.message.split(separator: "\n") { log.error("\(line)") }

@@ -68,7 +68,7 @@ enum RequestWriter {
             fixed: fixed)
         connection.field("Content-Length", length)
         // A request reserves its quota when it leaves the queue. That costs a round trip, which only an answer's time outweighs.
-        let awaitsQuota = destination.queues && request.quota?.applies == true && request.route.generatesText
+        let awaitsQuota = destination.queues && request.quota != nil && request.route.generatesText
         let isHeldBack = awaitsQuota || length > expectAbove && !request.attempt.sendsAtOnce
         let expectsContinue = destination.server == nil && isHeldBack
         if expectsContinue { connection.field("Expect", "100-continue") }

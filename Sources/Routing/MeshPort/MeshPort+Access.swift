@@ -156,16 +156,10 @@ extension MeshPort {
 
     // Quotas for other sites' users. Together with the gate's fair queueing, they give each site its fair share.
 
-    /// Counts a peer's request against this site's peer quotas. Nodes of this site are exempt.
+    /// Counts a peer's request against this site's peer quotas.
     @inline(never)
     func claimQuotas(for request: InferenceRequest, from peer: NodeID, mayWait: Bool) async throws(QuotaRefusal) {
-        guard let quotas = state.quotas, peer.siteName != state.me.site else { return }
-        let tokens = request.route == .tasks ? 0 : request.needs.promptTokens + request.needs.answerTokens
-        let estimate = TokenEstimate(expected: tokens, minimum: request.needs.promptTokens)
-        let counted = QuotaRequest(
-            user: request.inFlight.user, project: request.project, model: request.needs.model,
-            parent: request.inFlight.parentModel, peer: peer.siteName)
-        let claim = QuotaClaim(counted, under: quotas, leavesHeadroom: request.priority == .batch) { estimate }
+        guard let claim = state.quotaClaim(for: request, from: peer, parent: request.inFlight.parentModel) else { return }
         try await claim.arrive(mayWait: mayWait)
         request.quota = claim
     }

@@ -25,15 +25,13 @@ public final class QuotaClaim {
     private(set) var waitedNanoseconds: UInt64 = 0
 
     /// - Parameter estimate: is asked again after a wait, in which the node may have learnt how long the user's answers are.
-    public init(_ request: QuotaRequest, under rules: QuotaRules, leavesHeadroom: Bool, estimate: @escaping () -> TokenEstimate) {
+    init(_ request: QuotaRequest, under rules: QuotaRules, leavesHeadroom: Bool, estimate: @escaping () -> TokenEstimate) {
         self.rules = rules
         self.request = request
         self.leavesHeadroom = leavesHeadroom
         self.estimate = estimate
     }
 
-    /// Whether any rule counts the request.
-    var applies: Bool { first != nil || later != nil }
     /// Nil if no quota applies.
     public var appliedQuotas: AppliedQuotas? { refusal?.appliedQuotas ?? (later ?? first)?.appliedQuotas }
 

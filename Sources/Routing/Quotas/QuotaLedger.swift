@@ -249,6 +249,16 @@ public final class QuotaCounter: Sendable {
         Task { _ = await take(0, nowMilliseconds: now, deadline: deadline) }
     }
 
+    /// This node's part of a shared limit, if all its reservations were given back.
+    func partWithoutReservations(nowMilliseconds now: UInt64) -> QuotaPart {
+        // A request that ends in between then counts twice as unused, and never as used.
+        let reserved = local.reserved.amount
+        var part = months?.part(of: key, limit: limit, wall: now) ?? shared.part(of: key, limit: limit, wall: now)
+        part.taken -= reserved
+        part.available += reserved
+        return part
+    }
+
     /// Learns what other nodes have used, if `status` would otherwise be far off.
     func refresh(nowMilliseconds: UInt64) async { await months?.refresh(key, limit: limit, wall: nowMilliseconds) }
 
@@ -327,6 +337,10 @@ final class SharedQuotas: Sendable {
 
     func status(of key: QuotaKey, limit: Int, wall: UInt64) -> QuotaStatus {
         state.withLock { $0.machine.status(of: key, limit: limit, wall: wall) }
+    }
+
+    func part(of key: QuotaKey, limit: Int, wall: UInt64) -> QuotaPart {
+        state.withLock { $0.machine.part(of: key, limit: limit, wall: wall) }
     }
 
     func reply(_ request: QuotaLoanRequest, from peer: NodeID, wall: UInt64) -> QuotaReply? {

@@ -33,7 +33,7 @@ public final class QuotaRules: Sendable {
     /// Whether the site's replicas count together.
     private let isReplicated: Bool
     private let tickets = Locked(TicketClock())
-    private let countAtReplicas = Locked<(@Sendable (InFlightQuery) async -> Int)?>(nil)
+    private let replicas = Locked<QuotaReplicas?>(nil)
     private let ruleTable: Locked<RuleTable>
     private let hasRules: Atomic<Bool>
     /// Weak references. Cached meters and in-flight requests keep a count alive, so a released count was zero.
@@ -59,6 +59,8 @@ public final class QuotaRules: Sendable {
         ruleTable.withLock { $0 = RuleTable(rules: rules, generation: $0.generation + 1) }
         hasRules.store(!rules.isEmpty, ordering: .relaxed)
     }
+
+    func applies(to request: QuotaRequest) -> Bool { !meters(of: request).isEmpty }
 
     /// Reserves a request's estimated usage.
     ///
@@ -96,6 +98,11 @@ public final class QuotaRules: Sendable {
             {
                 decision = .refused(.busy, status)
             }
+            if isReplicated, case .refused(.spent, let status) = decision, case .counted(let counter, .tokens, let window) = meter.count,
+                counter.key.site != nil, window != .minute
+            {
+                decision = .refused(await shortageAtSite(of: counter, for: tokens, now: now), status)
+            }
             switch decision {
             case .taken(let reserved, let status):
                 reservation.parts.append((meter, reserved))
@@ -109,9 +116,22 @@ public final class QuotaRules: Sendable {
         return reservation
     }
 
-    /// - Parameter count: returns the sum of the other replicas' answers.
-    public func connectReplicas(_ count: @escaping @Sendable (InFlightQuery) async -> Int) {
-        countAtReplicas.withLock { $0 = count }
+    public func connect(_ others: QuotaReplicas) { replicas.withLock { $0 = others } }
+
+    /// Finds out whether the tokens that this replica lacks were used.
+    @inline(never)
+    private func shortageAtSite(of counter: QuotaCounter, for tokens: TokenEstimate, now: UInt64) async -> QuotaRefusal.Reason {
+        let others = await replicas.withLock { $0 }?.parts(Quota(key: counter.key, limit: counter.limit, isShared: true)) ?? []
+        let own = counter.partWithoutReservations(nowMilliseconds: now)
+        // No sum overflows, whatever a replica says.
+        func sum(_ value: (QuotaPart) -> Int) -> Double { ([own] + others).reduce(0) { $0 + Double(value($1)) } }
+        let needed = Double(max(tokens.minimum, 1))
+        if Double(own.limit) - sum(\.taken) < needed { return .spent }
+        return sum(\.available) >= needed ? .busy : .away
+    }
+
+    public func part(of quota: Quota) -> QuotaPart {
+        ledger.counter(of: quota.key, limit: quota.limit, isShared: true).partWithoutReservations(nowMilliseconds: QuotaLedger.wall)
     }
 
     /// Whether a request that has begun here is within the limit at all replicas together. If not, it has ended.
@@ -119,7 +139,7 @@ public final class QuotaRules: Sendable {
     private func fitsAtSite(_ running: InFlightCount, limit: Int) async -> Bool {
         let ticket = tickets.withLock { $0.next() }
         running.undecided.withLock { _ = $0.insert(ticket) }
-        let elsewhere = await countAtReplicas.withLock { $0 }?(InFlightQuery(subject: running.subject, ticket: ticket))
+        let elsewhere = await replicas.withLock { $0 }?.countInFlight(InFlightQuery(subject: running.subject, ticket: ticket))
         let fits = running.count(upTo: ticket) + (elsewhere ?? 0) <= limit
         running.undecided.withLock { undecided in
             undecided.remove(ticket)
@@ -276,6 +296,21 @@ public final class QuotaRules: Sendable {
             running[subject] = Running(count: created)
             return created
         }
+    }
+}
+
+/// Asks the other replicas of a site. Those that are away are left out.
+public struct QuotaReplicas: Sendable {
+    /// The sum of their `QuotaRules.answer`.
+    let countInFlight: @Sendable (InFlightQuery) async -> Int
+    /// Their `QuotaRules.part`.
+    let parts: @Sendable (Quota) async -> [QuotaPart]
+
+    public init(
+        countInFlight: @escaping @Sendable (InFlightQuery) async -> Int, parts: @escaping @Sendable (Quota) async -> [QuotaPart]
+    ) {
+        self.countInFlight = countInFlight
+        self.parts = parts
     }
 }
 

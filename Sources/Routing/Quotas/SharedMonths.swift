@@ -104,6 +104,11 @@ final class SharedMonths: Sendable {
         return usage.status(today: days.status(of: usage.todaysKey, limit: usage.todaysLimit, wall: wall), wall: wall)
     }
 
+    func part(of key: QuotaKey, limit: Int, wall: UInt64) -> QuotaPart {
+        let usage = withEntry(of: key, limit: limit, wall: wall) { entry, _ in entry.usage }
+        return days.part(of: usage.todaysKey, limit: usage.todaysLimit, wall: wall)
+    }
+
     private func withEntry<Value: Sendable>(
         of key: QuotaKey, limit: Int, wall: UInt64, _ body: (inout Entry, State) -> Value
     ) -> Value {

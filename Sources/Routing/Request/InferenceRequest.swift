@@ -63,7 +63,11 @@ public final class InferenceRequest {
     var fingerprint: RequestFingerprint?
     /// What it has got at the gate of a local model. Nil if it needs no slot.
     var admission: Gate.Admission?
-    /// Nil unless a quota may apply.
+    /// Nil for another node's request.
+    package var size: RequestSize?
+    /// Set for stored work: whether its terms still hold.
+    package var areStoredTermsValid: (() -> Bool)?
+    /// Nil unless a quota applies.
     public var quota: QuotaClaim?
     /// Set while it waits.
     var wait: Wait?

@@ -22,7 +22,7 @@ public final class ModelRoutes: Sendable {
     /// Endpoints that may be used directly while their site's nodes are down.
     public let directs: [DirectRoute]
     /// The longest context of any variant in tokens, or `Int.max` if one is unknown.
-    package let longestContext: Int
+    let longestContext: Int
     /// Whether any site has scheduled the model's retirement or has retired it.
     public let isRetiring: Bool
     /// The model of which this is an adapter at every site, if any.

@@ -58,6 +58,7 @@ final class WaitRules: Sendable {
     func reasonToRecall(_ request: InferenceRequest, leaving place: Wait.Place) async -> Recall? {
         if let failure = await checkTerms(of: request) { return .refused(failure) }
         guard request.mayChooseAgain else { return nil }
+        addNewQuotas(to: request)
         return isAllowed(request, at: place, state.view.routes[request.inFlight.model]) ? nil : .again
     }
 
@@ -71,6 +72,7 @@ final class WaitRules: Sendable {
         }
         guard let place = request.wait?.place else { return nil }
         let routes = review.view.routes[model]
+        if request.mayChooseAgain, addNewQuotas(to: request), !place.releasesQuota { return .again }
         if request.mayChooseAgain, !isAllowed(request, at: place, routes) || hasBetterPlace(request, than: place, routes) {
             return .again
         }
@@ -89,8 +91,18 @@ final class WaitRules: Sendable {
 
     /// Another node checks its own users.
     private func checkTerms(of request: InferenceRequest) async -> RoutingFailure? {
+        // Its next attempt finds out what is wrong.
+        if request.areStoredTermsValid?() == false { return .noPlace("its terms have changed", retryAfterSeconds: 1) }
         guard request.inFlight.peer == nil, let checker = termsChecker.withLock({ $0 }) else { return nil }
         return await checker.checkAgain(request)
+    }
+
+    /// - Returns: whether a reload has put the request under its first quota.
+    @discardableResult
+    private func addNewQuotas(to request: InferenceRequest) -> Bool {
+        guard request.quota == nil, state.quotas?.isEmpty == false else { return false }
+        request.quota = state.quotaClaim(for: request, from: request.inFlight.peer, parent: request.inFlight.parentModel)
+        return request.quota != nil
     }
 
     /// Whether the place is still the model's, and its rules still admit the request.

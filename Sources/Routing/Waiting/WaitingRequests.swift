@@ -45,8 +45,11 @@ public final class WaitingRequests: Sendable {
     /// - Parameter deadline: when the node will exit, in monotonic nanoseconds.
     public func beginStop(until deadline: UInt64, on workers: [Worker]) {
         state.begin(NodeStop(since: mesh_monotonic_ns(), deadline: deadline))
-        for worker in workers { worker.spawn { await self.reviewAll(on: $0) } }
+        review(on: workers)
     }
+
+    /// Checks all waiting requests without waiting for the next interval.
+    public func review(on workers: [Worker]) { for worker in workers { worker.spawn { await self.reviewAll(on: $0) } } }
 
     private func table(of worker: WorkerContext) -> Table { worker.attachment(Table.self) { Table() } }
 

@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from .history import History
-from .rules import amplification, answers, batches, findings, idling, jobs, keys, labels, policies, resources
+from .rules import amplification, answers, batches, findings, idling, jobs, keys, labels, policies, queues, resources
 from .rules.evidence import Evidence, Violation
 
 RULES = (
@@ -20,6 +20,7 @@ RULES = (
     labels.labelled_data_stays_at_allowed_sites, labels.stored_data_is_visible,
     policies.data_stays_at_allowed_sites, policies.nothing_private_in_files, policies.quotas_hold,
     policies.accounts_agree, policies.answers_are_accounted,
+    queues.each_request_has_one_outcome, queues.charges_are_the_servers_counts,
     resources.nodes_keep_running, resources.service_recovers, resources.slots_are_returned,
     resources.databases_stay_whole, resources.nothing_keeps_growing,
 )

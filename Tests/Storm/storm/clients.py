@@ -23,6 +23,9 @@ MAX_IN_FLIGHT = 32
 #: One user sends this many requests at once, at this mean interval. They need the pool for a few seconds.
 BURST_REQUESTS = 40
 BURST_GAP_SECONDS = 30
+#: A long queue has this many requests, which need the pool for about five seconds.
+QUEUE_REQUESTS = 200
+QUEUE_GAP_SECONDS = 40
 #: Each request for `tasks` starts a Python.
 MODEL_WEIGHTS = {"shared": 10, "pooled": 10, "single": 3, "tasks": 1, "unknown": 0.5}
 #: The mean pause of each client of a swapped model. Some pauses leave the model idle, and others keep it busy.
@@ -106,6 +109,17 @@ class Clients:
             for request in burst:
                 request.is_stream = chance.random() < 0.5
             await asyncio.gather(*(self.send(request, {}) for request in burst))
+
+    async def keep_queueing(self, until: float) -> None:
+        """One long queue at a time."""
+        chance = random.Random(f"queues {self.seed}")
+        while (pause := chance.uniform(0, 2 * QUEUE_GAP_SECONDS)) < until - self.recorder.now():
+            await asyncio.sleep(pause)
+            entry = chance.choice(topology.SITES)
+            queue = [self.new_request(topology.QUEUE_USER, entry, "pooled", tokens=1) for _ in range(QUEUE_REQUESTS)]
+            for request in queue:
+                request.is_stream = chance.random() < 0.5
+            await asyncio.gather(*(self.send(request, {}) for request in queue))
 
     async def keep_asking(self, offer: topology.Offer, until: float) -> None:
         """Sends one request at a time to a swapped model, so that its waits displace no other requests."""

@@ -279,6 +279,7 @@ class Books:
     #: The sites with which it lists a dispute.
     disputes: list[str] = field(default_factory=list)
     requests_by_user: dict[str, int] = field(default_factory=dict)
+    output_tokens_by_user: dict[str, int] = field(default_factory=dict)
     #: The gauges of slots and queues that are not 0.
     busy_gauges: dict[str, float] = field(default_factory=dict)
     damaged_databases: list[str] = field(default_factory=list)

@@ -131,6 +131,7 @@ async def books_of(node: Node) -> Books:
         node.site, await by_peer("entered"), await by_peer("served"),
         disputes=sorted(parties - {node.site}),
         requests_by_user={row["user"]: row["requests"] for row in users},
+        output_tokens_by_user={row["user"]: row["outputTokens"] for row in users},
         busy_gauges={name: value for name, value in (await node.gauges(*BUSY_GAUGES)).items() if value})
 
 

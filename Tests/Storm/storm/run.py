@@ -89,6 +89,7 @@ async def blow(federation: Federation, steps: list[plan.Step], seed: int, second
     swapped_clients = [asyncio.create_task(clients.keep_asking(offer, until=seconds))
                        for offer in federation.swapped_offers]
     bursts = asyncio.create_task(clients.keep_bursting(until=seconds))
+    queues = asyncio.create_task(clients.keep_queueing(until=seconds))
     await asyncio.gather(clients.keep_sending(until=seconds), labelled_work.keep_sending(until=seconds),
                          faults.run(steps), shake_replicas(federation, seed, until=seconds))
 
@@ -101,7 +102,7 @@ async def blow(federation: Federation, steps: list[plan.Step], seed: int, second
     recorder.history.recoveries = await inspection.await_service(federation, clients) + await turns
     recorder.history.recoveries += await await_replicas(federation, seed)
     has_recovered = recorder.history.has_recovered
-    open_requests = [*clients.tasks, *swapped_clients, bursts]
+    open_requests = [*clients.tasks, *swapped_clients, bursts, queues]
     await asyncio.gather(finish(open_requests, inspection.PATIENCE_SECONDS if has_recovered else 0),
                          finish(running_batches, BATCH_SECONDS if has_recovered else 0))
     await finish(labelled_work.tasks, 0)

@@ -33,7 +33,9 @@ def common_settings() -> Settings:
         "timeouts": {"firstByteSeconds": topology.FIRST_BYTE_SECONDS, "stallSeconds": topology.STALL_SECONDS},
         "health": {"intervalSeconds": 1, "timeoutSeconds": 2},
         "quotas": [{"name": "limited", "each": "user", "users": [topology.LIMITED_USER], "shared": True,
-                    "requestsPerMinute": topology.REQUESTS_PER_MINUTE}],
+                    "requestsPerMinute": topology.REQUESTS_PER_MINUTE},
+                   {"name": "crowd", "users": [topology.QUEUE_USER], "tokensPerDay": 10**9,
+                    "concurrentRequests": topology.QUEUE_USER_CONCURRENCY}],
         "data": {"classes": {topology.LABEL: {"paths": ["onSite", "peer"]},
                              topology.ON_SITE_LABEL: {"paths": ["onSite"]}},
                  "residency": [{"users": [topology.RESIDENT_USER], "sites": list(topology.RESIDENCY)}]},
@@ -77,12 +79,12 @@ def node_changes(settings: Settings) -> dict[str, list[object]]:
     return {
         "log.level": ["debug", "info"], "log.format": ["json", "text"], "log.users": ["name", "digest"],
         "limits.connections": [5000, 10_000], "limits.heldBodiesBytes": [1 << 28, 1 << 29],
-        "limits.queueRequests": [128, 256], "timeouts.idleSeconds": [60, 75], "gossip.loadIntervalSeconds": [5, 10],
+        "limits.queueRequests": [512, 1024], "timeouts.idleSeconds": [60, 75], "gossip.loadIntervalSeconds": [5, 10],
         "routing.policy": ["spread", "best"], "cors.origins": [["https://chat.example.org"], []],
         "projects": [{"climate": {"users": list(topology.USERS), "default": True}}, {}],
         "batches.batchesPerUser": [20, 50], "page.title": ["Storm", "Calm"],
         "tokens": [[token_entry(user) for user in (*topology.ALL_USERS, *more)] for more in ([], ["guest"])],
-        "quotas": [settings["quotas"][:1] + more for more in (
+        "quotas": [settings["quotas"][:2] + more for more in (
             [], [{"name": "all", "each": "user", "tokensPerDay": 10**11}],
             [{"name": "guests", "each": "peer", "concurrentRequests": 10_000}])],
     }

@@ -49,7 +49,10 @@ RESIDENCY = ("alpha", "beta", "gamma")
 DATA_USER = "curator"
 #: The length of that user's answers.
 DATA_TOKENS = 2
-ALL_USERS = (OPERATOR, *USERS, BATCH_USER, LIMITED_USER, RESIDENT_USER, DATA_USER)
+#: Sends hundreds of requests at once, under a quota that lets a part of them run.
+QUEUE_USER = "crowd"
+QUEUE_USER_CONCURRENCY = 24
+ALL_USERS = (OPERATOR, *USERS, BATCH_USER, LIMITED_USER, RESIDENT_USER, DATA_USER, QUEUE_USER)
 
 #: A data label, and the only site that accepts it.
 LABEL = "export-controlled"

@@ -213,6 +213,7 @@ private struct BatchCaller {
             await error.send(sink, .openAI) { call.fields($0) }
             return try sink.response()
         }
+        attempt.areTermsValid = { [job, api] in (try? api.needs(under: job.terms(at: api))) != nil }
         await api.serve(call, InferenceWork(route: line.route))
         var response = try sink.response()
         response.defaults = attempt.addedDefaults

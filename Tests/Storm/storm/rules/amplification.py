@@ -4,8 +4,8 @@ from __future__ import annotations
 
 from collections.abc import Iterator
 
-from ..history import FATAL_CAUSE, Execution, Fault, Kind, Nature, Outcome
-from ..topology import FIRST_BYTE_SECONDS, SITES, offer_of, slots_of_models_at
+from ..history import FATAL_CAUSE, Connections, Execution, Fault, Kind, Nature, Outcome
+from ..topology import FIRST_BYTE_SECONDS, QUEUE_USER, SITES, offer_of, slots_of_models_at
 from .evidence import DOWN, HARMFUL, SLOWED, Evidence, Violation
 
 MAX_DEATHS = 2
@@ -16,6 +16,8 @@ CRASH_CODE = "request_crashed_servers"
 CONNECTIONS_PER_SLOT = 2
 #: For the clients' requests, the labelled work, the batches with a fatal line, gossip, accounts and quotas.
 SPARE_CONNECTIONS = 80
+#: A request of a long queue has a connection to the node where it waits, which is kept for at most this long.
+KEPT_CONNECTION_SECONDS = 90
 #: A node looks at a silent server every 5 s, and may need some health checks to judge it.
 HUNG_SECONDS = FIRST_BYTE_SECONDS + 15
 HANGS = {Kind.SERVER_HANGS, Kind.ENGINE_HANGS}
@@ -89,10 +91,17 @@ def lines_fail_by_their_own_fault(evidence: Evidence) -> Iterator[Violation]:
                             batch.began, batch.ended, failed[0].prompt)
 
 
+def allowed_connections(evidence: Evidence, sample: Connections) -> int:
+    queued = sum((request.entry, request.user) == (sample.site, QUEUE_USER) and sample.peer in request.allowed_sites
+                 and request.began <= sample.at <= request.ended + KEPT_CONNECTION_SECONDS
+                 for request in evidence.history.requests)
+    return CONNECTIONS_PER_SLOT * slots_of_models_at(sample.peer) + SPARE_CONNECTIONS + queued
+
+
 def connections_match_slots(evidence: Evidence) -> Iterator[Violation]:
     for site in SITES:
         samples = [sample for sample in evidence.history.connections if sample.site == site
-                   and sample.count > CONNECTIONS_PER_SLOT * slots_of_models_at(sample.peer) + SPARE_CONNECTIONS]
+                   and sample.count > SPARE_CONNECTIONS and sample.count > allowed_connections(evidence, sample)]
         for peer in sorted({sample.peer for sample in samples}):
             worst = max((sample for sample in samples if sample.peer == peer), key=lambda sample: sample.count)
             yield Violation(f"{site} had {worst.count} connections to {peer}, whose models have "

@@ -6,7 +6,7 @@ import collections
 import itertools
 from collections.abc import Iterator
 
-from ..history import NEVER, Kind, Place
+from ..history import NEVER, Kind, Place, Request
 from ..topology import DATA_TOKENS, LIMITED_USER, PROMPT_TOKENS, REQUESTS_PER_MINUTE, SITES, USERS
 from .evidence import DOWN, Evidence, Violation
 
@@ -82,16 +82,21 @@ def accounts_agree(evidence: Evidence) -> Iterator[Violation]:
                             "failures, input and output tokens), and they do not both list a dispute")
 
 
+def surely_recorded(evidence: Evidence, site: str, user: str) -> list[Request]:
+    """The user's answered requests whose records a site cannot have lost."""
+    # Records wait in memory while the disk takes none, and the end of the process loses them.
+    unsafe = [(fault.began - UNWRITTEN_SECONDS - evidence.stalled_seconds(fault.began - 10, fault.began),
+               fault.ended + UNWRITTEN_SECONDS)
+              for fault in evidence.history.faults if fault.site == site and fault.kind in (
+                  DOWN | {Kind.FULL_DISK, Kind.SLOW_DISK, Kind.PAUSE, Kind.CPU_QUOTA})]
+    return [request for request in evidence.history.requests
+            if (request.entry, request.user) == (site, user) and request.is_answered
+            and not any(began <= request.ended <= ended for began, ended in unsafe)]
+
+
 def answers_are_accounted(evidence: Evidence) -> Iterator[Violation]:
     for books in evidence.history.books:
-        # Records wait in memory while the disk takes none, and the end of the process loses them.
-        unsafe = [(fault.began - UNWRITTEN_SECONDS - evidence.stalled_seconds(fault.began - 10, fault.began),
-                   fault.ended + UNWRITTEN_SECONDS)
-                  for fault in evidence.history.faults if fault.site == books.site and fault.kind in (
-                      DOWN | {Kind.FULL_DISK, Kind.SLOW_DISK, Kind.PAUSE, Kind.CPU_QUOTA})]
         for user in USERS:
-            answered = sum(request.is_answered and not any(began <= request.ended <= ended for began, ended in unsafe)
-                           for request in evidence.history.requests
-                           if (request.entry, request.user) == (books.site, user))
+            answered = len(surely_recorded(evidence, books.site, user))
             if (counted := books.requests_by_user.get(user, 0)) < answered:
                 yield Violation(f"{books.site} answered at least {answered} requests of {user}, and counts {counted}")

@@ -57,6 +57,76 @@ private let carol = RequestUser(UserIdentity(subject: "ca01", username: "carol@a
         #expect(try await rules.take(request(), tokens, leavesHeadroom: true, now: now, deadline: .max) != nil)
     }
 
+    @Test(arguments: [false, true])
+    func aBatchMayUseTheLastTokenOfABudget(isMonthly: Bool) async throws {
+        var rule = QuotaRule(name: "budget")
+        if isMonthly { rule.tokensPerMonth = 100 } else { rule.tokensPerDay = 100 }
+        let rules = QuotaRules([rule], site: "alpha", ledger: QuotaLedger())
+        let tokens = TokenEstimate(expected: 10, minimum: 10)
+        for _ in 0..<10 {
+            try #require(try await rules.take(request(), tokens, leavesHeadroom: true, now: now, deadline: .max)).settle(10)
+        }
+        #expect(await refusal(rules, 1)?.reason == .spent)
+    }
+
+    @Test func aBudgetIsSpentOnlyByTokensThatWereUsed() async throws {
+        let rules = QuotaRules([QuotaRule(name: "day", tokensPerDay: 150)], site: "alpha", ledger: QuotaLedger())
+        let running = try #require(try await take(rules))
+        let busy = try #require(await refusal(rules))
+        #expect(busy.reason == .busy && busy.code == "rate_limit_exceeded" && busy.retryAfterSeconds == 1)
+        #expect(rules.refusals.allSatisfy { $0.count == 0 })
+        running.settle(100)
+        let spent = try #require(await refusal(rules))
+        #expect(spent.reason == .spent && spent.code == "insufficient_quota")
+    }
+
+    @Test(arguments: [(100_000, 3), (64_000, 2), (63_999, 1), (500, 1)])
+    func answersOfUnknownLengthRunAsFarAsTheLongestFit(budget: Int, atOnce: Int) async {
+        let rules = QuotaRules([QuotaRule(name: "day", tokensPerDay: budget)], site: "alpha", ledger: QuotaLedger())
+        let tokens = TokenEstimate(expected: 1000, minimum: 10, longest: 32_000)
+        var running = 0
+        for _ in 0..<10 where (try? await rules.take(request(), tokens, now: now, deadline: .max)) != nil { running += 1 }
+        #expect(running == atOnce)
+    }
+
+    @Test func aGuessDoesNotKeepARequestFromTheLastTokens() async throws {
+        let rules = QuotaRules([QuotaRule(name: "day", tokensPerDay: 1000)], site: "alpha", ledger: QuotaLedger())
+        try #require(try await take(rules)).settle(900)
+        let tokens = TokenEstimate(expected: 500, minimum: 10)
+        try #require(try await rules.take(request(), tokens, now: now, deadline: .max)).settle(95)
+        let refused = await #expect(throws: QuotaRefusal.self) {
+            _ = try await rules.take(request(), tokens, now: now, deadline: .max)
+        }
+        #expect(refused?.reason == .spent && refused?.appliedQuotas.tokens?.remaining == 5)
+    }
+
+    /// 250 tokens under a limit of 100 take this minute, the next, and half of the third.
+    @Test(arguments: [false, true])
+    func aRequestLargerThanAMinutesLimitIsPaidOffAfterwards(isShared: Bool) async throws {
+        let rule = QuotaRule(name: "minute", tokensPerMinute: 100, isShared: isShared)
+        let rules = QuotaRules([rule], site: "alpha", ledger: QuotaLedger())
+        let start = now / 60_000 * 60_000
+        func take(_ tokens: Int, minute: UInt64) async throws(QuotaRefusal) -> QuotaReservation? {
+            let estimate = TokenEstimate(expected: tokens, minimum: tokens)
+            return try await rules.take(request(), estimate, now: start + minute * 60_000, deadline: 0)
+        }
+        try #require(try await take(60, minute: 0)).settle(60)
+        let early = await #expect(throws: QuotaRefusal.self) { _ = try await take(250, minute: 0) }
+        #expect(early?.retryAfterSeconds == 60)
+        try #require(try await take(250, minute: 1)).settle(250)
+        let indebted = await #expect(throws: QuotaRefusal.self) { _ = try await take(1, minute: 1) }
+        #expect(indebted?.retryAfterSeconds == 120)
+        await #expect(throws: QuotaRefusal.self) { _ = try await take(1, minute: 2) }
+        #expect(try await take(10, minute: 3)?.appliedQuotas.tokens?.remaining == 40)
+    }
+
+    @Test func anAnswerThatOutlastsItsMinuteIsStillCharged() async throws {
+        let rules = QuotaRules([QuotaRule(name: "minute", tokensPerMinute: 1000)], site: "alpha", ledger: QuotaLedger())
+        try #require(try await take(rules)).settle(700, now: now + 60_000)
+        let next = try await rules.take(request(), TokenEstimate(expected: 1, minimum: 1), now: now + 60_000, deadline: .max)
+        #expect(next?.appliedQuotas.tokens?.remaining == 399)
+    }
+
     @Test func deferredChargesCount() async throws {
         let rules = QuotaRules([QuotaRule(name: "all", tokensPerDay: 1000)], site: "alpha", ledger: QuotaLedger())
         rules.charge(950, for: "a", otherwise: request(), now: now)
@@ -73,7 +143,7 @@ private let carol = RequestUser(UserIdentity(subject: "ca01", username: "carol@a
         let first = try #require(try await take(rules))
         for _ in 0..<5 {
             let refused = try #require(await refusal(rules))
-            #expect(refused.unit == .tokens && refused.code == "insufficient_quota" && refused.message.contains("narrow"))
+            #expect(refused.unit == .tokens && refused.reason == .busy && refused.message.contains("narrow"))
         }
         #expect(left(first, .requests) == 9)
         #expect(
@@ -119,9 +189,9 @@ private let carol = RequestUser(UserIdentity(subject: "ca01", username: "carol@a
         let refused = try #require(await refusal(none))
         #expect(refused.retryAfterMilliseconds == nil && refused.code == "insufficient_quota")
         #expect(refused.message.contains("ask the operators of site alpha"))
-        let small = QuotaRules([QuotaRule(name: "small", tokensPerMinute: 99)], site: "alpha", ledger: QuotaLedger())
+        let small = QuotaRules([QuotaRule(name: "small", tokensPerDay: 99)], site: "alpha", ledger: QuotaLedger())
         let large = try #require(await refusal(small))
-        #expect(large.retryAfterMilliseconds == nil && large.type == "tokens")
+        #expect(large.retryAfterMilliseconds == nil && large.reason == .tooLarge)
     }
 
     @Test(
@@ -211,7 +281,7 @@ private let carol = RequestUser(UserIdentity(subject: "ca01", username: "carol@a
         let rules = QuotaRules([], site: "alpha", ledger: QuotaLedger())
         #expect(try await take(rules) == nil)
         let keyed = QuotaRequest(user: alice, key: "k1", keyTokensPerDay: 250, model: "m")
-        for _ in 0..<2 { #expect(try await take(rules, keyed) != nil) }
+        for _ in 0..<2 { try #require(try await take(rules, keyed)).settle(100) }
         let refused = await #expect(throws: QuotaRefusal.self) { _ = try await take(rules, keyed) }
         #expect(
             refused?.code == "insufficient_quota" && refused?.message.hasPrefix("this key may have 250 tokens a day") == true
