@@ -39,7 +39,7 @@ extension Forwarder {
             let reason = UnsafeRawBufferPointer(rebasing: connection.headBytes[reasonRange])
             if equalsFolded(reason, MeshWire.overQuota) { return .failed(await overQuota(connection, site: site)) }
             request.attempt.hasMoved = request.attempt.isMovable && equalsFolded(reason, MeshWire.moved)
-            let isStale = equalsFolded(reason, "not_running")
+            let isStale = equalsFolded(reason, "not_running") || equalsFolded(reason, "no_such_model")
             // No gossip crosses a link, so such a refusal may be all that this node knows of the cause.
             let cause = site.contains(":") ? MeshWire.explanation(ofRefusal: String(decoding: reason, as: UTF8.self)) : nil
             let seconds = connection.retryAfterSeconds()

@@ -129,8 +129,8 @@ final class Forwarder: Sendable {
     @inline(never)
     private func dial(_ request: InferenceRequest, _ call: inout UpstreamCall) async -> Dialed {
         let isToPeer = call.destination.server == nil
-        // Where another site could answer, a handshake gets as long as a request's acknowledgment.
-        let isImpatient = request.attempt.hasAlternative && isToPeer
+        // Where another site could answer, a handshake gets as long as a request's acknowledgment. One that queues has no better site.
+        let isImpatient = request.attempt.hasAlternative && isToPeer && !call.destination.queues
         let deadline = min(request.deadline, isImpatient ? request.loop.now &+ Acknowledgment.nanoseconds : .max)
         if isToPeer { waiting.begin(request, at: .connection) }
         defer { waiting.end(request) }

@@ -92,7 +92,8 @@ final class QuotaMeter: Sendable {
         let longest = counter.key.window == .minute ? nil : tokens.longest
         var own = ReservedTokens(amount: amount, doubt: max((longest ?? 0) - amount, 0))
         let before = counter.local.addReserved(own)
-        if own.doubt > 0, before.amount > 0, before.doubt + own.doubt + amount > status(now: now).remaining {
+        let isOpenEnded = tokens.expected > tokens.minimum
+        if isOpenEnded, before.amount > 0, before.doubt + own.doubt + amount > status(now: now).remaining {
             counter.local.addReserved(-own)
             return .refused(.busy, status(now: now))
         }

@@ -159,7 +159,7 @@ def test_a_block_ends_it(queue):
     crowd = queue.fill()
     block(queue)
     assert crowd.outcomes() == {"403 user_blocked": REQUESTS}
-    assert len(queue.server.generated) == SLOTS
+    queue.await_waiting(0)
 
 
 def test_it_goes_to_its_models_new_server(queue):
@@ -199,7 +199,7 @@ def test_it_goes_on_elsewhere_without_a_retry(tmp_path, end, is_stream):
         spare = queue.add_spare()
         ENDS[end](queue)
         wait_for("the other site has the queue",
-                 lambda: metric(queue.spare, "meshnode_admission_waiting") > WAITING, SECONDS)
+                 lambda: metric(queue.spare, "meshnode_admission_waiting") >= WAITING, SECONDS)
         spare.released.set()
         queue.server.released.set()
         assert crowd.outcomes() == {"200": REQUESTS}

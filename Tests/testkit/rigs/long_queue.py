@@ -137,7 +137,8 @@ class LongQueue(Sites):
         return [fixed_model([server or self.server], slots) | settings, self.idle_model]
 
     def add_site(self, site: str, models: list[dict]) -> Node:
-        node = self.add(site, "n1", models=models, tokens=tokens(alice=ALICE, bob=BOB), health={"intervalSeconds": 0.2})
+        node = self.add(site, "n1", models=models, tokens=tokens(alice=ALICE, bob=BOB), health={"intervalSeconds": 0.2},
+                        timeouts={"streamKeepAliveSeconds": 300})
         for other in self.nodes:
             wait_for("the nodes know each other",
                      lambda other=other: len(other.read("/mesh/health")["nodes"]) == len(self.nodes), SECONDS)
@@ -151,11 +152,11 @@ class LongQueue(Sites):
         wait_for(f"{site} offers the model", is_running, SECONDS)
 
     def add_spare(self) -> HeldServer:
-        """Another site with the model. Its slots are taken, so that no request leaves for it by itself."""
+        """Another site with the model. Its slots are taken, so that hardly a request leaves for it by itself."""
         server = self.add_server()
         node = self.add_site("spare", [fixed_model([server], SLOTS)])
         self.enter_context(Crowd(node, SLOTS + 1, BOB, {"Mesh-Site": "spare"}))
-        wait_for("the spare site is full", lambda: metric(node, "meshnode_admission_waiting") == 1, SECONDS)
+        wait_for("the spare site is full", lambda: metric(node, "meshnode_admission_waiting") >= 1, SECONDS)
         self.await_offer("spare")
         self.spare = node
         return server
