@@ -234,7 +234,9 @@ private struct RequestMetrics: Sendable {
             }
         }
         page.gauge("meshnode_requests_in_flight", "Requests being served.", api.inFlightCount)
-        page.gauge("meshnode_requests_waiting", "Requests that wait: in a queue here or elsewhere, for a quota or a start.", api.waiting.count)
+        page.gauge(
+            "meshnode_requests_waiting", "Requests that wait: in a queue here or elsewhere, for a quota or a start.",
+            api.waiting.count)
         page.gauge("meshnode_requests_waiting_limit", "Requests that may wait at once.", api.waiting.capacity)
     }
 }

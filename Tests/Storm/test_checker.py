@@ -174,7 +174,8 @@ def queued(runs=1, requests=1, tokens=3):
     """One answered request of a long queue, and what the servers and the accounts make of it."""
     run = Execution("q1", "beta", "shared", "shared-1", 100, 101, 100.2, Outcome.ANSWERED)
     return [add("requests", answered("q1", QUEUE_USER)), add("executions", *[run] * runs),
-            edit("books", requests_by_user={"ada": 1, QUEUE_USER: requests}, output_tokens_by_user={QUEUE_USER: tokens})]
+            edit("books", requests_by_user={"ada": 1, QUEUE_USER: requests},
+                 output_tokens_by_user={QUEUE_USER: tokens})]
 
 
 BROKEN = [

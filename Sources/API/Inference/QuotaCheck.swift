@@ -21,7 +21,9 @@ extension NodeAPI {
     func claimQuotas(for prepared: Prepared, _ call: Call) async throws(APIError) {
         let request = prepared.request
         let keyLimit = call.caller?.key?.limits.tokensPerDay
-        guard let claim = meshState.quotaClaim(for: request, from: nil, parent: prepared.routes.parent, keyTokensPerDay: keyLimit)
+        guard
+            let claim = meshState.quotaClaim(
+                for: request, from: nil, parent: prepared.routes.parent, keyTokensPerDay: keyLimit)
         else { return }
         do throws(QuotaRefusal) {
             try await claim.arrive(mayWait: call.lineAttempt == nil, hasOtherModel: request.fallback.hasRunningMember)
@@ -47,7 +49,8 @@ extension NodeAPI {
             project: project, model: model, parent: parent)
         do throws(QuotaRefusal) {
             let reservation = try await quotas.take(
-                request, tokens, now: mesh_realtime_ns() / 1_000_000, deadline: call.worker.loop.now &+ QuotaRules.peerTimeoutNanoseconds)
+                request, tokens, now: mesh_realtime_ns() / 1_000_000,
+                deadline: call.worker.loop.now &+ QuotaRules.peerTimeoutNanoseconds)
             call.quotas = reservation?.appliedQuotas
             return reservation
         } catch {

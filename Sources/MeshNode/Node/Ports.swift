@@ -109,7 +109,8 @@ struct Ports: Sendable {
     }
 
     private func service(
-        _ handler: any HTTPHandler, _ secured: TLSSource, _ waiting: WaitingRequests, plainHTTP: PlainHTTPPolicy? = nil, drainGrace: UInt64 = 0,
+        _ handler: any HTTPHandler, _ secured: TLSSource, _ waiting: WaitingRequests, plainHTTP: PlainHTTPPolicy? = nil,
+        drainGrace: UInt64 = 0,
         admits: (@Sendable (SocketAddress) -> Bool)? = nil
     ) -> HTTPService {
         var timeouts = HTTPServerTimeouts()

@@ -29,7 +29,8 @@ extension Forwarder {
     ) async -> Attempt? {
         guard call.destination.server == nil else { return nil }
         request.attempt.isServerDown = connection.head.first(named: "meshnode-outage", in: connection.headBytes) != nil
-        request.attempt.isServerUnreached = connection.head.first(named: "meshnode-unreached", in: connection.headBytes) != nil
+        request.attempt.isServerUnreached =
+            connection.head.first(named: "meshnode-unreached", in: connection.headBytes) != nil
         if let history = connection.attemptHistory { await crashes.adopt(history, for: request) }
         if request.history.crashes.isProven {
             await drain(connection)

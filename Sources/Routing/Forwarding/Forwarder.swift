@@ -314,7 +314,8 @@ final class Forwarder: Sendable {
                 guard status < 200 else { return status }
                 switch HTTPExchange.Notice(rawValue: status) {
                 case .crashed: deadline = max(deadline, timer.deadlineAfterCrash(wait, of: request))
-                case .waiting: if request.attempt.model == nil { waiting.begin(request, at: .peer(hasBody: !stopAtContinue)) }
+                case .waiting:
+                    if request.attempt.model == nil { waiting.begin(request, at: .peer(hasBody: !stopAtContinue)) }
                 case nil:
                     // A node says `100 Continue` once a request has its slot.
                     request.didGetSlotAtPeer()

@@ -32,7 +32,8 @@ extension MeshPort {
             await refuse(exchange, peer, error, at: model)
             return .rejected
         }
-        return await permits(exchange, user, to: model, from: peer, link: link, mustStay: mustStay) ? .admitted(user) : .rejected
+        return await permits(exchange, user, to: model, from: peer, link: link, mustStay: mustStay)
+            ? .admitted(user) : .rejected
     }
 
     func checkAssurance(of model: LocalModel) throws(IdentityRefusal) {

@@ -71,7 +71,7 @@ extension MeshPort {
 
     /// The model of this name. One that is not offered to the peer's federation is reported as nonexistent.
     @inline(never)
-    private func offered(_ name: String?, _ link: borrowing LinkedFederation?) -> LocalModel? {
+    func offered(_ name: String?, _ link: borrowing LinkedFederation?) -> LocalModel? {
         guard let name, let model = models.current[name], !model.isRetired else { return nil }
         return link?.offers(model.served.variant) ?? true ? model : nil
     }
@@ -104,7 +104,9 @@ extension MeshPort {
                 return nil
             }
             do throws(QuotaRefusal) {
-                if state.quotas?.isEmpty == false { try await claimQuotas(for: request, from: peer, mayWait: fields.mayQueue) }
+                if state.quotas?.isEmpty == false {
+                    try await claimQuotas(for: request, from: peer, mayWait: fields.mayQueue)
+                }
                 return request
             } catch { await refuse(exchange, model, error, request) }
         }
@@ -159,68 +161,6 @@ extension MeshPort {
         return true
     }
 
-    /// Waits for the request's quota and slot, also across reloads.
-    ///
-    /// - Returns: the model that has admitted it; nil if it was refused.
-    @inline(never)
-    private func wait(
-        _ request: InferenceRequest, _ first: LocalModel, _ fields: PeerFields, from peer: NodeID, link: LinkedFederation?,
-        _ exchange: HTTPExchange
-    ) async -> LocalModel? {
-        var model = first
-        var hasTried = !request.lacksQuota
-        while true {
-            var ended: Attempt?
-            if request.lacksQuota {
-                ended = await local.waiting.awaitQuota(of: request, mayWait: fields.mayQueue).map(Attempt.failed)
-            } else {
-                if !hasTried, local.enterNow(model, request, queues: fields.mayQueue) { return model }
-                ended = await local.queue(request, at: model, fields.mayQueue, from: peer.siteName)
-                if ended == nil { return model }
-            }
-            switch request.takeRecall() {
-            case .again: ended = nil
-            case .refused(let failure): ended = .refused(retryAfterSeconds: failure.retryAfterSeconds ?? 1)
-            case nil: break
-            }
-            if let ended {
-                await refuse(exchange, model, withoutSlot: ended, request)
-                return nil
-            }
-            guard let current = await checkAgain(request, fields, from: peer, link: link, exchange) else { return nil }
-            model = current
-            hasTried = false
-        }
-    }
-
-    /// Applies the present settings to a request that has waited.
-    ///
-    /// - Returns: its model as it is now; nil if it was refused.
-    private func checkAgain(
-        _ request: InferenceRequest, _ fields: PeerFields, from peer: NodeID, link: LinkedFederation?, _ exchange: HTTPExchange
-    ) async -> LocalModel? {
-        guard let model = offered(fields.model, link) else {
-            await refuse(exchange, nil, "no_such_model")
-            return nil
-        }
-        do throws(IdentityRefusal) { try checkAssurance(of: model) } catch {
-            await refuse(exchange, peer, error, at: model)
-            return nil
-        }
-        guard await permits(exchange, request.inFlight.user, to: model, from: peer, link: link, mustStay: fields.mustStay) else {
-            return nil
-        }
-        if let reason = reasonToRefuse(model, to: peer) {
-            await refuse(exchange, model, reason)
-            return nil
-        }
-        do throws(HTTPSyntaxError) {
-            if request.needs.data.hasURLs { try checkFetching(for: request, by: model) }
-            return model
-        } catch { await refuse(exchange, model, body: error) }
-        return nil
-    }
-
     private func account(for request: InferenceRequest, by model: LocalModel, _ attempt: Attempt) {
         state.counters.ranForOthers.increment()
         recorder.account(for: request, by: model, attempt)
@@ -228,7 +168,7 @@ extension MeshPort {
 
     /// Why a model is currently unavailable to another node, or nil if it is available.
     @inline(never)
-    private func reasonToRefuse(_ model: LocalModel, to peer: NodeID) -> String? {
+    func reasonToRefuse(_ model: LocalModel, to peer: NodeID) -> String? {
         let served = model.served
         if served.variant.state != .running { return "not_running" }
         if served.variant.policy == "local", peer.siteName != state.me.site { return "local_only" }
@@ -320,7 +260,7 @@ extension MeshPort {
 
     /// A server fetches from inside its site. No check of a URL can prevent that, since a name or a redirect may lead anywhere.
     @inline(never)
-    private func checkFetching(for request: InferenceRequest, by model: LocalModel) throws(HTTPSyntaxError) {
+    func checkFetching(for request: InferenceRequest, by model: LocalModel) throws(HTTPSyntaxError) {
         guard request.inFlight.peer?.siteName != state.me.site, !model.variant.fetchesForGuests else { return }
         throw HTTPSyntaxError(status: 403, reason: "\(model.id) at site \(state.me.site): \(DataRefusal.notFetched)")
     }
@@ -339,7 +279,7 @@ extension MeshPort {
     // MARK: Refusals
 
     @inline(never)
-    private func refuse(_ exchange: HTTPExchange, _ model: LocalModel, body error: HTTPSyntaxError) async {
+    func refuse(_ exchange: HTTPExchange, _ model: LocalModel, body error: HTTPSyntaxError) async {
         // After a refusal by policy, the entry node tries another site.
         if error.status == 403 { return await forbid(exchange, .forbidden, error.reason) }
         let code =
@@ -358,7 +298,7 @@ extension MeshPort {
     }
 
     @inline(never)
-    private func refuse(
+    func refuse(
         _ exchange: HTTPExchange, _ model: LocalModel, withoutSlot attempt: Attempt, _ request: InferenceRequest
     ) async {
         if request.attempt.hasMoved { return await refuse(exchange, model, MeshWire.moved.description) }

@@ -65,7 +65,8 @@ final class QuotaMeter: Sendable {
     func take(_ tokens: TokenEstimate, leavesHeadroom: Bool, now: UInt64, deadline: UInt64) async -> Decision {
         switch count {
         case .inFlight(let running):
-            return running.begin(limit: limit) ? .taken(ReservedTokens(), status(now: now)) : .refused(.busy, status(now: now))
+            return running.begin(limit: limit)
+                ? .taken(ReservedTokens(), status(now: now)) : .refused(.busy, status(now: now))
         case .counted(let counter, let unit, let window):
             let amount = unit == .tokens ? min(max(tokens.minimum, tokens.expected), limit) : 1
             if leavesHeadroom, window == .minute, !hasHeadroom(after: amount, now: now) {

@@ -32,7 +32,9 @@ final class QuotaQueue: Sendable {
             return firstWaiter(at: meter)
         }
 
-        func firstWaiter(at meter: ObjectIdentifier) -> OneShotWaiter? { blocked[meter]?.first.flatMap { entries[$0]?.waiter } }
+        func firstWaiter(at meter: ObjectIdentifier) -> OneShotWaiter? {
+            blocked[meter]?.first.flatMap { entries[$0]?.waiter }
+        }
     }
 
     private let state = Locked(State())

@@ -180,7 +180,8 @@ public struct QuotaRefusal: Error, Sendable {
             message = "\(rule) \(allowed); \(held): retry when one has ended"
         case .away:
             retryAfterMilliseconds = Self.awayRetryMilliseconds
-            message = "\(rule) \(allowed); a node of the site that has the rest is away: retry in \(Self.awayRetryMilliseconds / 1000) s"
+            let seconds = Self.awayRetryMilliseconds / 1000
+            message = "\(rule) \(allowed); a node of the site that has the rest is away: retry in \(seconds) s"
         case .spent:
             let milliseconds = max(
                 1, Int((min(max(status.resetSeconds, 0), Double(Self.maxRetrySeconds)) * 1000).rounded(.up)))

@@ -77,7 +77,8 @@ public final class QuotaRules: Sendable {
         let meters = meters(of: request)
         if meters.isEmpty { return nil }
         func refusal(by meter: QuotaMeter, _ reason: QuotaRefusal.Reason, _ status: QuotaStatus) -> QuotaRefusal {
-            let refusal = QuotaRefusal(meter, reason, status, tokens, site: site, appliedQuotas: AppliedQuotas(meters, at: now))
+            let refusal = QuotaRefusal(
+                meter, reason, status, tokens, site: site, appliedQuotas: AppliedQuotas(meters, at: now))
             if reason != .busy { count(refusal) }
             return refusal
         }
@@ -93,16 +94,7 @@ public final class QuotaRules: Sendable {
                 continue
             }
             var decision = await meter.take(tokens, leavesHeadroom: leavesHeadroom, now: now, deadline: deadline)
-            if isReplicated, case .taken(_, let status) = decision, case .inFlight(let running) = meter.count,
-                await !fitsAtSite(running, limit: meter.limit)
-            {
-                decision = .refused(.busy, status)
-            }
-            if isReplicated, case .refused(.spent, let status) = decision, case .counted(let counter, .tokens, let window) = meter.count,
-                counter.key.site != nil, window != .minute
-            {
-                decision = .refused(await shortageAtSite(of: counter, for: tokens, now: now), status)
-            }
+            if isReplicated { decision = await decideAtSite(decision, by: meter, for: tokens, now: now) }
             switch decision {
             case .taken(let reserved, let status):
                 reservation.parts.append((meter, reserved))
@@ -118,10 +110,27 @@ public final class QuotaRules: Sendable {
 
     public func connect(_ others: QuotaReplicas) { replicas.withLock { $0 = others } }
 
-    /// Finds out whether the tokens that this replica lacks were used.
+    /// Corrects this replica's own decision by what the others hold.
     @inline(never)
-    private func shortageAtSite(of counter: QuotaCounter, for tokens: TokenEstimate, now: UInt64) async -> QuotaRefusal.Reason {
-        let others = await replicas.withLock { $0 }?.parts(Quota(key: counter.key, limit: counter.limit, isShared: true)) ?? []
+    private func decideAtSite(_ own: QuotaMeter.Decision, by meter: QuotaMeter, for tokens: TokenEstimate, now: UInt64) async
+        -> QuotaMeter.Decision
+    {
+        switch (own, meter.count) {
+        case (.taken(_, let status), .inFlight(let running)):
+            return await fitsAtSite(running, limit: meter.limit) ? own : .refused(.busy, status)
+        case (.refused(.spent, let status), .counted(let counter, .tokens, let window)):
+            guard counter.key.site != nil, window != .minute else { return own }
+            return .refused(await shortageAtSite(of: counter, for: tokens, now: now), status)
+        default: return own
+        }
+    }
+
+    /// Finds out whether the tokens that this replica lacks were used.
+    private func shortageAtSite(of counter: QuotaCounter, for tokens: TokenEstimate, now: UInt64) async
+        -> QuotaRefusal.Reason
+    {
+        let quota = Quota(key: counter.key, limit: counter.limit, isShared: true)
+        let others = await replicas.withLock { $0 }?.parts(quota) ?? []
         let own = counter.partWithoutReservations(nowMilliseconds: now)
         // No sum overflows, whatever a replica says.
         func sum(_ value: (QuotaPart) -> Int) -> Double { ([own] + others).reduce(0) { $0 + Double(value($1)) } }
@@ -131,7 +140,8 @@ public final class QuotaRules: Sendable {
     }
 
     public func part(of quota: Quota) -> QuotaPart {
-        ledger.counter(of: quota.key, limit: quota.limit, isShared: true).partWithoutReservations(nowMilliseconds: QuotaLedger.wall)
+        ledger.counter(of: quota.key, limit: quota.limit, isShared: true).partWithoutReservations(
+            nowMilliseconds: QuotaLedger.wall)
     }
 
     /// Whether a request that has begun here is within the limit at all replicas together. If not, it has ended.
@@ -139,7 +149,8 @@ public final class QuotaRules: Sendable {
     private func fitsAtSite(_ running: InFlightCount, limit: Int) async -> Bool {
         let ticket = tickets.withLock { $0.next() }
         running.undecided.withLock { _ = $0.insert(ticket) }
-        let elsewhere = await replicas.withLock { $0 }?.countInFlight(InFlightQuery(subject: running.subject, ticket: ticket))
+        let elsewhere = await replicas.withLock { $0 }?.countInFlight(
+            InFlightQuery(subject: running.subject, ticket: ticket))
         let fits = running.count(upTo: ticket) + (elsewhere ?? 0) <= limit
         running.undecided.withLock { undecided in
             undecided.remove(ticket)
@@ -307,7 +318,8 @@ public struct QuotaReplicas: Sendable {
     let parts: @Sendable (Quota) async -> [QuotaPart]
 
     public init(
-        countInFlight: @escaping @Sendable (InFlightQuery) async -> Int, parts: @escaping @Sendable (Quota) async -> [QuotaPart]
+        countInFlight: @escaping @Sendable (InFlightQuery) async -> Int,
+        parts: @escaping @Sendable (Quota) async -> [QuotaPart]
     ) {
         self.countInFlight = countInFlight
         self.parts = parts

@@ -15,7 +15,8 @@ extension Router {
         after exhausted: ModelRoutes, _ request: InferenceRequest, _ progress: inout RequestProgress, now: UInt64
     ) -> ModelRoutes? {
         let routesHaveChanged = state.view.routes[exhausted.id] !== exhausted
-        guard progress.failures > 0 || progress.hasWaited && routesHaveChanged, progress.failures <= progress.attemptPlan.limits.failovers,
+        let mayHaveNews = progress.failures > 0 || progress.hasWaited && routesHaveChanged
+        guard mayHaveNews, progress.failures <= progress.attemptPlan.limits.failovers,
             let routes = state.view.routes[exhausted.id]
         else { return nil }
         let hasUsableCandidate = routes.candidates.contains { candidate in

@@ -173,7 +173,8 @@ public final class Router: Sendable {
                     await forwarder.send(
                         request, to: upstream, routes.candidates[plan.index], queues: plan.queues, fields: withOrigin)
                 }
-            if request.attempt.hasMoved || request.recall != nil, leftItsWait(request, after: attempt, &progress) { continue }
+            let mayHaveLeft = request.attempt.hasMoved || request.recall != nil
+            if mayHaveLeft, leftItsWait(request, after: attempt, &progress) { continue }
             switch next(after: attempt, plan, request, routes, &progress) {
             case .end(let failure): return failure
             case .tryAnother: continue
@@ -245,7 +246,8 @@ public final class Router: Sendable {
 
     /// Whether the request has left its wait to choose a place again. If so, its attempt is recorded as no failure.
     @inline(never)
-    private func leftItsWait(_ request: InferenceRequest, after attempt: Attempt, _ progress: inout RequestProgress) -> Bool {
+    private func leftItsWait(_ request: InferenceRequest, after attempt: Attempt, _ progress: inout RequestProgress) -> Bool
+    {
         if case .refused? = request.recall { return false }
         if request.takeRecall() != nil, !attempt.hasResponded {
             request.recalls += 1

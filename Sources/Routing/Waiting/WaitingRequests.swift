@@ -72,7 +72,11 @@ public final class WaitingRequests: Sendable {
         table.requests[ObjectIdentifier(request)] = request
         if let added { table.byTicket[added.ticket] = request }
         if let (ticket, owner) = added?.displaced {
-            if owner === worker { displace(ticket, in: table) } else { owner?.spawn { self.displace(ticket, in: self.table(of: $0)) } }
+            if owner === worker {
+                displace(ticket, in: table)
+            } else {
+                owner?.spawn { self.displace(ticket, in: self.table(of: $0)) }
+            }
         }
         if request.recall == nil { request.tellEntryNodeOfWait() }
         guard !table.isReviewing else { return }

@@ -23,7 +23,8 @@ extension Choice {
     /// Whether another node can serve a request now.
     ///
     /// - Parameter tried: bit i is set if candidate i has failed or rejected it.
-    package func hasOtherNode(among candidates: [Candidate], for needs: RequestNeeds, tried: UInt64 = 0, now: UInt64) -> Bool {
+    package func hasOtherNode(among candidates: [Candidate], for needs: RequestNeeds, tried: UInt64 = 0, now: UInt64) -> Bool
+    {
         candidates.indices.contains { index in
             guard tried & (1 << UInt64(index)) == 0, !candidates[index].isLocal else { return false }
             return exclusion(of: candidates[index], for: needs, now: now) == nil

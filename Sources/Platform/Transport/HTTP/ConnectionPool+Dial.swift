@@ -27,7 +27,8 @@ extension ConnectionPool {
     private func wait(_ waiter: ConnectionWaiter, at upstream: Upstream, for client: RequestCancellation, deadline: UInt64)
         async
     {
-        let limit = waiter.isRequest ? deadline : min(deadline, waiter.since &+ max(Self.maxWait, upstream.settings.connectTimeout))
+        let limit =
+            waiter.isRequest ? deadline : min(deadline, waiter.since &+ max(Self.maxWait, upstream.settings.connectTimeout))
         func wakeAt() -> UInt64 {
             min(limit, max(waiter.since, upstream.link.suppliedAt) &+ upstream.settings.connectTimeout)
         }

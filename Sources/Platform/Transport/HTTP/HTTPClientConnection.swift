@@ -229,7 +229,8 @@ public final class HTTPClientConnection {
         head.reset()
         // An interim response does not count as the first byte of the response.
         sawFirstByte = !stream.input.isEmpty
-        return status == 101 || (stopAtContinue && (status == 100 || HTTPExchange.Notice(rawValue: status) != nil)) ? status : nil
+        return status == 101 || (stopAtContinue && (status == 100 || HTTPExchange.Notice(rawValue: status) != nil))
+            ? status : nil
     }
 
     private func parse() throws(TransportError) -> Bool {

@@ -35,4 +35,4 @@ def charges_are_the_servers_counts(evidence: Evidence) -> Iterator[Violation]:
         least = sum(request.tokens for request in surely_recorded(evidence, books.site, QUEUE_USER))
         most = sum(request.tokens for request in queued_at(evidence, books.site) if evidence.executions[request.prompt])
         if not least <= (counted := books.output_tokens_by_user.get(QUEUE_USER, 0)) <= most:
-            yield Violation(f"{books.site} counts {counted} tokens of {QUEUE_USER}, whose answers have {least} to {most}")
+            yield Violation(f"{books.site} counts {counted} tokens of {QUEUE_USER}, and not {least} to {most}")

@@ -80,7 +80,7 @@ final class QuotaNetwork {
 
     var seconds: Double { now.seconds(since: Self.origin) }
 
-    func id(_ index: Int) -> NodeID { 
+    func id(_ index: Int) -> NodeID {
         settings.site.map { NodeID(site: $0, node: "n\(index)") } ?? NodeID(site: "s\(index)", node: "n")
     }
 
