@@ -16,8 +16,8 @@ extension Forwarder {
     ) -> Attempt? {
         request.cancellation.attempts.0 = nil
         connection.stream.close()
-        // A node of version 0.5 does not say that a request waits.
-        let hasOnlyWaited = request.isWaiting || request.inFlight.isQueued
+        // A node of version 0.5 does not say that a request waits, but that a queued stream has started.
+        let hasOnlyWaited = request.isWaiting || request.inFlight.isQueued && request.isStream
         waiting.end(request)
         let isStale = connection.isReused && !call.needsFreshConnection
         let isEvicted = call.wasSentToServer && request.inFlight.wasEvicted

@@ -138,7 +138,8 @@ extension MeshPort {
         let slot = Slot(of: model.gate, request.admission)
         if !isReadFirst, await !readWithSlot(exchange, model, into: request, queues: queues) { return false }
         // The entry node keeps a stream alive from now on, and times the server.
-        if queues || request.attempt.owesContinue {
+        let isAwaited = queues && (request.isStream || request.attempt.isMovable)
+        if isAwaited || request.attempt.owesContinue {
             try? await exchange.sendContinue(again: isReadFirst && request.attempt.owesContinue)
         }
         if !local.crashes.log.isEmpty(now: request.loop.now) { await local.crashes.recall(request) }

@@ -19,8 +19,9 @@ from testkit.clients.chat import bearer
 from testkit.clients.local_proxy import connected
 from testkit.clients.tables import await_end, create, repeat
 from testkit.clients.user import User
-from testkit.inference.server_stand_in import StandIn
+from testkit.inference.server_stand_in import USAGE, StandIn
 from testkit.processes import wait_for
+from testkit.rigs.fixed_sites import metric
 from testkit.rigs.harness import contents, run
 from testkit.rigs.job_sites import OPERATOR, SECONDS, Node
 from testkit.rigs.lab import question
@@ -245,11 +246,30 @@ def test_concurrent_requests_count_once(tmp_path, server):
         held = users.submit(first.ask, "Held.")
         try:
             wait_for("the server has it", lambda: "Held." in str(server.generated), SECONDS)
-            assert second.ask().status_code == 429
+            assert second.ask(headers={"Mesh-Deadline": "0.1"}).status_code == 429
+            waiting = users.submit(second.ask)
+            wait_for("it waits", lambda: metric(second, "meshnode_requests_waiting") == 1, SECONDS)
         finally:
             server.released.set()
         succeeded(held.result())
-        wait_for("there is room again", lambda: second.ask().is_success, SECONDS)
+        succeeded(waiting.result())
+
+
+@pytest.mark.parametrize("window", ["tokensPerDay", "tokensPerMonth"])
+def test_a_budget_is_spent_only_when_its_tokens_are_used(tmp_path, server, window):
+    """Each request reserves more than half of the budget, and so more than a replica's share."""
+    quota = {"name": "budget", "each": "user", window: 2000}
+    with Replicas(tmp_path, 3, models=[entry(server)], quotas=[quota]) as site:
+        def ask(turn):
+            return site.nodes[turn % 3].ask(max_tokens=1200)
+
+        wait_for("the replicas have their shares", lambda: ask(0).is_success, SECONDS)
+        with concurrent.futures.ThreadPoolExecutor() as users:
+            assert {answer.status_code for answer in users.map(ask, range(3))} == {200}
+        refused = next(answer for answer in map(ask, range(100)) if not answer.is_success)
+        assert refused.json()["error"]["code"] == "insufficient_quota"
+        used = len(server.generated) * sum(USAGE.values())
+        assert 2000 - 1200 - 10 < used < 2000 - 1200 + sum(USAGE.values())
 
 
 def test_a_servers_slots_count_once(tmp_path, server):

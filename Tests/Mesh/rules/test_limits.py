@@ -77,11 +77,15 @@ def test_a_day_is_one_for_all_nodes(limited: Mesh):
 
 
 def test_the_sdk_waits_and_tries_again(limited: Mesh):
-    """The second request finds the first under way; that one ends when the SDK has been refused once."""
+    """The second request waits for the first until its deadline; that one ends when the SDK has been refused once."""
     alpha = limited.node("alpha")
     first = limited.client(alpha).chat.completions.create(model="slow", messages=MESSAGES, max_tokens=1000, stream=True)
     next(iter(first))
     refusals = []
+
+    def hurry(request: httpx.Request) -> None:
+        if not refusals:
+            request.headers["Mesh-Deadline"] = "0.1"
 
     def seen(answer: httpx.Response) -> None:
         if answer.status_code == 429:
@@ -90,7 +94,7 @@ def test_the_sdk_waits_and_tries_again(limited: Mesh):
 
     client = openai.OpenAI(
         base_url=f"{alpha.api}/v1", api_key=limited.tokens["user"], max_retries=5, timeout=REQUEST_SECONDS,
-        http_client=httpx.Client(event_hooks={"response": [seen]}))
+        http_client=httpx.Client(event_hooks={"request": [hurry], "response": [seen]}))
     assert client.chat.completions.create(model="slow", messages=MESSAGES, max_tokens=2).choices
     assert refusals and refusals[0]["retry-after-ms"] == "1000"
     # Another user has a count of their own.
@@ -148,7 +152,7 @@ def test_what_fails_is_given_back(limited: Mesh):
 
 @pytest.mark.parametrize("model, tokens, code, words", [
     ("closed", 8, "insufficient_quota", "ask the operators of site alpha"),
-    ("burst", 1001, "rate_limit_exceeded", "ask for a shorter answer"),
+    ("small", 501, "insufficient_quota", "ask for a shorter answer"),
 ])
 def test_what_never_passes_is_not_told_to_come_again(limited: Mesh, model: str, tokens: int, code: str, words: str):
     refused = limited.chat(limited.node("alpha"), model, max_tokens=tokens)

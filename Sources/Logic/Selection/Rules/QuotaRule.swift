@@ -25,7 +25,7 @@ public struct QuotaRule: Sendable, Hashable {
     public var tokensPerMonth: Int?
     /// What a prompt's token counts if the server had it in its cache.
     public var cachedTokenWeight = 1.0
-    /// Maximum number of in-flight requests at one node.
+    /// Maximum number of running requests at one node. Further ones wait.
     public var concurrentRequests: Int?
     /// Whether all nodes with this rule share one count. Concurrent requests are counted only with replicas.
     public var isShared: Bool
