@@ -315,7 +315,9 @@ final class Forwarder: Sendable {
                 switch HTTPExchange.Notice(rawValue: status) {
                 case .crashed: deadline = max(deadline, timer.deadlineAfterCrash(wait, of: request))
                 case .waiting:
-                    if request.attempt.model == nil { waiting.begin(request, at: .peer(hasBody: !stopAtContinue)) }
+                    // Otherwise a node could put off the timeout again and again.
+                    guard request.attempt.model == nil, !request.attempt.isAdmitted else { continue }
+                    waiting.begin(request, at: .peer(hasBody: !stopAtContinue))
                 case nil:
                     // A node says `100 Continue` once a request has its slot.
                     request.didGetSlotAtPeer()
