@@ -4,7 +4,7 @@ import LocalModels
 import Selection
 import Transport
 
-/// A time in which no server has a request (docs/internals/dispatcher.md#a-waiting-request).
+/// A time in which no server has a request (docs/internals/dispatcher.md).
 ///
 /// The request has used nothing. So it holds no quota, its next attempt is no retry, and the node may take it out of its wait at any moment:
 /// to choose a place again, or to answer it. `WaitingRequests` begins, ends and bounds all waits.

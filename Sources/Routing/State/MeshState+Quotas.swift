@@ -1,0 +1,32 @@
+import APITypes
+import Gossip
+import LocalModels
+import Selection
+
+extension MeshState {
+    /// A claim on this node's quotas, which has taken nothing yet.
+    ///
+    /// - Parameters:
+    ///   - parent: for an adapter, the model whose rules apply too.
+    ///   - keyTokensPerDay: the limit of the request's API key.
+    /// - Returns: nil if no quota applies. Other nodes of this site count their users themselves.
+    @inline(never)
+    package func quotaClaim(for request: InferenceRequest, from peer: NodeID?, parent: String?, keyTokensPerDay: Int? = nil)
+        -> QuotaClaim?
+    {
+        guard let quotas, !quotas.isEmpty || keyTokensPerDay != nil, peer?.siteName != me.site else { return nil }
+        let counted = QuotaRequest(
+            user: peer == nil ? request.needs.user : request.inFlight.user, key: request.key,
+            keyTokensPerDay: keyTokensPerDay,
+            project: request.project, model: request.needs.model, parent: parent, peer: peer?.siteName)
+        guard quotas.applies(to: counted) else { return nil }
+        let isBulk = peer == nil ? request.backlog != nil : request.priority == .batch
+        // Another node's request is counted before its body is read.
+        let tokens = request.route == .tasks ? 0 : request.needs.promptTokens + request.needs.answerTokens
+        let told = TokenEstimate(expected: tokens, minimum: request.needs.promptTokens)
+        return QuotaClaim(counted, under: quotas, leavesHeadroom: isBulk) {
+            [size = request.size, lengths, key = request.lengths] in
+            size?.estimate(typicalOutputTokens: lengths.upperEstimate(of: key)) ?? told
+        }
+    }
+}
