@@ -29,6 +29,10 @@ extension NodeAPI {
             try await claim.arrive(mayWait: call.lineAttempt == nil, hasOtherModel: request.fallback.hasRunningMember)
         } catch {
             call.quotas = error.appliedQuotas
+            // Its batch then sends it when another line has ended, instead of pausing all.
+            if call.isBatchLine, error.reason == .busy {
+                throw APIError(RoutingFailure(.overloaded, status: 503, error.message, retryAfterSeconds: 1))
+            }
             throw APIError(error)
         }
         request.quota = claim

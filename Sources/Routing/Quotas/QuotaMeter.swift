@@ -94,7 +94,7 @@ final class QuotaMeter: Sendable {
         var own = ReservedTokens(amount: amount, doubt: max((longest ?? 0) - amount, 0))
         let before = counter.local.addReserved(own)
         let isOpenEnded = tokens.expected > tokens.minimum
-        if isOpenEnded, before.amount > 0, before.doubt + own.doubt + amount > status(now: now).remaining {
+        if isOpenEnded, before.doubt > 0, before.doubt + own.doubt + amount > status(now: now).remaining {
             counter.local.addReserved(-own)
             return .refused(.busy, status(now: now))
         }

@@ -367,7 +367,9 @@ def token_quota_spent_meanwhile(cell: Cell) -> None:
 
     def spend() -> None:
         costly = cell.sites.new_text(tokens=USER_QUOTA_TOKENS)
-        succeeded(user.post(CHAT, {"model": "home-chat", "messages": [{"role": "user", "content": costly.value}]}))
+        # Without a limit, it would wait until the length of the held answer is known.
+        body = {"model": "home-chat", "max_tokens": 8, "messages": [{"role": "user", "content": costly.value}]}
+        succeeded(user.post(CHAT, body))
         await_spent_quota(cell, user)
 
     assert_stopped_by(cell, user, spend)

@@ -3,7 +3,7 @@
 import { h, morph } from "./dom.js";
 import { duration, plural } from "./format.js";
 import { markdown } from "./markdown.js";
-import { call, read } from "./node.js";
+import { call } from "./node.js";
 import { errorMessage } from "./parts.js";
 import { copyButton, snippet } from "./snippet.js";
 import { events } from "./stream.js";
@@ -11,8 +11,6 @@ import { notifyWatchers } from "./watch.js";
 
 const CUT_OFF = "The connection to this node broke before the answer was complete. Send your message again.";
 const CONTINUE = "Continue exactly where you stopped, without repeating anything.";
-const BYTES_PER_TOKEN = 4;
-const MIN_ANSWER_TOKENS = 16;
 const SIMULATED_FINGERPRINT = "simulated by meshnode";
 const ADVICE = { context_length_exceeded: "Start a new chat, or send a shorter message." };
 
@@ -29,21 +27,6 @@ const isInHistory = turn => !turn.problem && partsOf(turn).reply !== "";
 
 const messagesOf = turns => turns.filter(isInHistory)
     .flatMap(turn => [{ role: "user", content: turn.question }, { role: "assistant", content: partsOf(turn).reply }]);
-
-/** For an answer without a limit, the node reserves a long one. If a quota has no room for that, this asks for what it has room for. */
-async function request(body, options) {
-    try {
-        return await call("/v1/chat/completions", { ...options, body });
-    } catch (problem) {
-        if (problem.status !== 429) throw problem;
-        const { quotas } = await read("/v1/quotas", { headers: options.headers });
-        const applies = quota => quota.unit === "tokens" && (!quota.models.length || quota.models.includes(body.model));
-        const room = Math.min(...quotas.filter(applies).map(quota => quota.remaining))
-            - Math.ceil(new Blob([JSON.stringify(body)]).size / BYTES_PER_TOKEN);
-        if (room < MIN_ANSWER_TOKENS || room === Infinity) throw problem;
-        return call("/v1/chat/completions", { ...options, body: { ...body, max_tokens: room } }).catch(() => Promise.reject(problem));
-    }
-}
 
 async function streamReply(turn, seconds) {
     try {
@@ -151,7 +134,7 @@ export function createChat({
         draw();
         try {
             const body = { model: model(), messages, stream: true, stream_options: { include_usage: true } };
-            turn.response = await request(body, { method: "POST", signal: inFlight.signal, headers: headers() });
+            turn.response = await call("/v1/chat/completions", { method: "POST", body, signal: inFlight.signal, headers: headers() });
             notifyWatchers();
             await streamReply(turn, () => (performance.now() - started) / 1000);
         } catch (error) {
