@@ -249,6 +249,17 @@ public final class QuotaCounter: Sendable {
         Task { _ = await take(0, nowMilliseconds: now, deadline: deadline) }
     }
 
+    /// The most that could be left if all of this node's reservations were given back. Negative if more than the limit was used.
+    func unusedAtMost(nowMilliseconds now: UInt64) -> Int {
+        let before = local.reserved.amount
+        let part =
+            months?.part(of: key, limit: limit, wall: now)
+            ?? (isShared ? shared.part(of: key, limit: limit, wall: now) : nil)
+        let taken = part?.taken ?? local.report(wall: now)?.count.taken ?? 0
+        // A request may have begun or ended in between.
+        return (part?.limit ?? limit) - taken + max(before, local.reserved.amount)
+    }
+
     /// This node's part of a shared limit, if all its reservations were given back.
     func partWithoutReservations(nowMilliseconds now: UInt64) -> QuotaPart {
         // A request that ends in between then counts twice as unused, and never as used.

@@ -92,11 +92,13 @@ final class QuotaMeter: Sendable {
         // A minute's excess is paid off in the next minutes. That of a day or a month is lost.
         let longest = counter.key.window == .minute ? nil : tokens.longest
         var own = ReservedTokens(amount: amount, doubt: max((longest ?? 0) - amount, 0))
+        let least = leastAmount(for: tokens, isShared: counter.isShared)
+        var shortage: QuotaRefusal.Reason { counter.unusedAtMost(nowMilliseconds: now) >= least ? .busy : .spent }
         let before = counter.local.addReserved(own)
         let isOpenEnded = tokens.expected > tokens.minimum
         if isOpenEnded, before.doubt > 0, before.doubt + own.doubt + amount > status(now: now).remaining {
             counter.local.addReserved(-own)
-            return .refused(.busy, status(now: now))
+            return .refused(shortage, status(now: now))
         }
         let refused: QuotaStatus
         switch await counter.take(amount, nowMilliseconds: now, deadline: deadline) {
@@ -104,7 +106,6 @@ final class QuotaMeter: Sendable {
         case .refused(let status): refused = status
         }
         let others = max(before.amount, counter.local.reserved.amount - amount)
-        let least = leastAmount(for: tokens, isShared: counter.isShared)
         // A guess must not keep a request from the last tokens.
         if others == 0, (least..<amount).contains(refused.remaining),
             case .taken(let status) = await counter.take(refused.remaining, nowMilliseconds: now, deadline: deadline)
@@ -114,7 +115,7 @@ final class QuotaMeter: Sendable {
             return .taken(own, status)
         }
         counter.local.addReserved(-own)
-        return .refused(others > 0 && refused.remaining + others >= least ? .busy : .spent, refused)
+        return .refused(others > 0 && refused.remaining + others >= least ? shortage : .spent, refused)
     }
 
     /// A request that is larger than a minute's limit needs all of it. Other nodes never lend all of a shared one.

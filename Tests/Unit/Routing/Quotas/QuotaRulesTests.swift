@@ -89,6 +89,13 @@ private let carol = RequestUser(UserIdentity(subject: "ca01", username: "carol@a
         #expect(running == atOnce)
     }
 
+    @Test func nobodyWaitsForABudgetThatIsExceededAlready() async throws {
+        let rules = QuotaRules([QuotaRule(name: "day", tokensPerDay: 1000)], site: "alpha", ledger: QuotaLedger())
+        _ = try await take(rules)
+        try #require(try await take(rules)).settle(1000)
+        #expect(await refusal(rules, 1)?.reason == .spent)
+    }
+
     @Test func aGuessDoesNotKeepARequestFromTheLastTokens() async throws {
         let rules = QuotaRules([QuotaRule(name: "day", tokensPerDay: 1000)], site: "alpha", ledger: QuotaLedger())
         try #require(try await take(rules)).settle(900)
