@@ -1,4 +1,5 @@
 import CLinux
+import Selection
 import Transport
 
 /// What one request holds of its quotas, from its arrival to its end. Confined to its worker.
@@ -11,7 +12,8 @@ public final class QuotaClaim {
 
     private let rules: QuotaRules
     private let request: QuotaRequest
-    private let estimate: () -> TokenEstimate
+    private let size: RequestSize
+    private let lengths: (table: ResponseLengthTable, key: UInt64)
     private let leavesHeadroom: Bool
     /// What it has taken on arrival, and later.
     private var first: QuotaReservation?
@@ -24,12 +26,17 @@ public final class QuotaClaim {
     /// The time in the `QuotaQueue`.
     private(set) var waitedNanoseconds: UInt64 = 0
 
-    /// - Parameter estimate: is asked again after a wait, in which the node may have learnt how long the user's answers are.
-    init(_ request: QuotaRequest, under rules: QuotaRules, leavesHeadroom: Bool, estimate: @escaping () -> TokenEstimate) {
+    /// - Parameter lengths: where the node learns how long the user's answers are, also while this request waits.
+    init(
+        _ request: QuotaRequest, of size: RequestSize, lengths: (table: ResponseLengthTable, key: UInt64),
+        under rules: QuotaRules,
+        leavesHeadroom: Bool
+    ) {
         self.rules = rules
         self.request = request
         self.leavesHeadroom = leavesHeadroom
-        self.estimate = estimate
+        self.size = size
+        self.lengths = lengths
     }
 
     /// Nil if no quota applies.
@@ -55,8 +62,9 @@ public final class QuotaClaim {
     }
 
     private func take(_ stage: QuotaStage) async throws(QuotaRefusal) -> QuotaReservation? {
-        try await rules.take(
-            request, estimate(), at: stage, leavesHeadroom: leavesHeadroom, now: QuotaLedger.wall,
+        let tokens = size.estimate(typicalOutputTokens: lengths.table.upperEstimate(of: lengths.key))
+        return try await rules.take(
+            request, tokens, at: stage, leavesHeadroom: leavesHeadroom, now: QuotaLedger.wall,
             deadline: mesh_monotonic_ns() &+ QuotaRules.peerTimeoutNanoseconds)
     }
 

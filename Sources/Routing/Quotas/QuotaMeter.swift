@@ -92,7 +92,7 @@ final class QuotaMeter: Sendable {
         // A minute's excess is paid off in the next minutes. That of a day or a month is lost.
         let longest = counter.key.window == .minute ? nil : tokens.longest
         var own = ReservedTokens(amount: amount, doubt: max((longest ?? 0) - amount, 0))
-        let least = leastAmount(for: tokens, isShared: counter.isShared)
+        let least = leastAmount(for: tokens, of: counter)
         var shortage: QuotaRefusal.Reason { counter.unusedAtMost(nowMilliseconds: now) >= least ? .busy : .spent }
         let before = counter.local.addReserved(own)
         let isOpenEnded = tokens.expected > tokens.minimum
@@ -107,7 +107,8 @@ final class QuotaMeter: Sendable {
         }
         let others = max(before.amount, counter.local.reserved.amount - amount)
         // A guess must not keep a request from the last tokens.
-        if others == 0, (least..<amount).contains(refused.remaining),
+        let isRestEnough = refused.remaining >= least && refused.remaining < amount
+        if others == 0, isRestEnough,
             case .taken(let status) = await counter.take(refused.remaining, nowMilliseconds: now, deadline: deadline)
         {
             counter.local.addReserved(ReservedTokens(amount: refused.remaining - amount))
@@ -119,8 +120,9 @@ final class QuotaMeter: Sendable {
     }
 
     /// A request that is larger than a minute's limit needs all of it. Other nodes never lend all of a shared one.
-    private func leastAmount(for tokens: TokenEstimate, isShared: Bool) -> Int {
-        max(tokens.minimum < limit ? tokens.minimum : limit / (isShared ? 2 : 1), 1)
+    private func leastAmount(for tokens: TokenEstimate, of counter: QuotaCounter) -> Int {
+        guard counter.key.window == .minute, tokens.minimum >= limit else { return max(tokens.minimum, 1) }
+        return counter.isShared ? max(limit / 2, 1) : limit
     }
 
     /// - Parameters:

@@ -14,6 +14,8 @@ package struct RequestSize {
     /// Nil if the request sets no limit.
     private let outputLimit: Int?
     private let contextTokens: Int
+    /// What another node expects of the answer.
+    private var toldOutputTokens: Int?
 
     /// Routes that generate no text count only the prompt.
     package init(_ scan: InferenceBody, _ route: InferenceRoute, at routes: ModelRoutes) {
@@ -23,8 +25,18 @@ package struct RequestSize {
         contextTokens = routes.longestContext == .max ? Self.assumedContextTokens : routes.longestContext
     }
 
+    /// Another node's request is counted before its body is read.
+    init(promptTokens: Int, toldOutputTokens: Int) {
+        self.promptTokens = promptTokens
+        self.toldOutputTokens = toldOutputTokens
+        choices = 1
+        outputLimit = nil
+        contextTokens = Self.assumedContextTokens
+    }
+
     /// - Parameter typicalOutputTokens: a length that nearly all of this model's responses to this user stay below; nil if unknown.
     package func estimate(typicalOutputTokens: Int?) -> TokenEstimate {
+        if let toldOutputTokens { return TokenEstimate(expected: total(toldOutputTokens), minimum: promptTokens) }
         if let outputLimit { return TokenEstimate(expected: total(outputLimit), minimum: total(outputLimit)) }
         return TokenEstimate(
             expected: total(max(Self.assumedOutputTokens, typicalOutputTokens ?? 0)), minimum: promptTokens,

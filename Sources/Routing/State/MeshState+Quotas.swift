@@ -21,12 +21,8 @@ extension MeshState {
             project: request.project, model: request.needs.model, parent: parent, peer: peer?.siteName)
         guard quotas.applies(to: counted) else { return nil }
         let isBulk = peer == nil ? request.backlog != nil : request.priority == .batch
-        // Another node's request is counted before its body is read.
-        let tokens = request.route == .tasks ? 0 : request.needs.promptTokens + request.needs.answerTokens
-        let told = TokenEstimate(expected: tokens, minimum: request.needs.promptTokens)
-        return QuotaClaim(counted, under: quotas, leavesHeadroom: isBulk) {
-            [size = request.size, lengths, key = request.lengths] in
-            size?.estimate(typicalOutputTokens: lengths.upperEstimate(of: key)) ?? told
-        }
+        let answerTokens = request.route == .tasks ? 0 : request.needs.answerTokens
+        let size = request.size ?? RequestSize(promptTokens: request.needs.promptTokens, toldOutputTokens: answerTokens)
+        return QuotaClaim(counted, of: size, lengths: (lengths, request.lengths), under: quotas, leavesHeadroom: isBulk)
     }
 }
