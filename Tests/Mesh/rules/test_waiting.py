@@ -155,6 +155,19 @@ def test_a_token_that_is_removed_just_before_its_turn_starts_nothing(tmp_path):
         assert crowd.outcomes() == {"200": SLOTS, "401 invalid_token": WAITING}
 
 
+def test_stored_work_of_a_removed_token_leaves_the_queue(tmp_path):
+    with LongQueue(tmp_path, is_far=False) as queue:
+        queue.home.restart(responses={"store": True})
+        queue.await_offer("home")
+        crowd = queue.fill(BOB)
+        body = {"model": "m", "input": "Later.", "background": True}
+        queue.home.client.post("/v1/responses", json=body, headers=bearer(ALICE)).raise_for_status()
+        wait_for("it waits", lambda: metric(queue.home, "meshnode_admission_waiting") == WAITING + 1, SECONDS)
+        queue.home.reload(tokens=tokens(bob=BOB))
+        queue.server.released.set()
+        assert crowd.outcomes() == {"200": REQUESTS} and "Later." not in str(queue.server.generated)
+
+
 def test_a_block_ends_it(queue):
     crowd = queue.fill()
     block(queue)
