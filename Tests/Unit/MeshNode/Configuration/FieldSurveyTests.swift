@@ -20,7 +20,7 @@ import Testing
         #expect(
             field("limits.connections")
                 == .init(
-                    path: "limits.connections", allowed: "an integer from 1 to 1000000", fallback: "10000", isRequired: false
+                    path: "limits.connections", allowed: "an integer from 1 to 1000000", fallback: "30000", isRequired: false
                 ))
         #expect(field("stateDirectory")?.isRequired == true)
         #expect(field("tls")?.isRequired == false)
