@@ -8,8 +8,9 @@ import Transport
 
 /// Begins and ends every `Wait` of a node, and keeps their number below its connections.
 public final class WaitingRequests: Sendable {
-    /// How often each waiting request is checked, in nanoseconds.
-    private static let reviewInterval: UInt64 = 1_000_000_000
+    /// The time between two reviews, in nanoseconds. It grows with the requests of a worker, so that a long queue costs little.
+    private static let reviewIntervals: ClosedRange<UInt64> = 1_000_000_000...5_000_000_000
+    private static let reviewIntervalPerRequest: UInt64 = 1_000_000
     /// A review lets the worker's other requests run after this many.
     private static let reviewBatch = 256
     /// A guess. The other requests of the user have to end first.
@@ -141,7 +142,8 @@ public final class WaitingRequests: Sendable {
         let table = table(of: worker)
         let alarm = Alarm(loop: worker.loop)
         repeat {
-            await alarm.sleep(nanoseconds: Self.reviewInterval)
+            let interval = max(UInt64(table.requests.count) * Self.reviewIntervalPerRequest, Self.reviewIntervals.lowerBound)
+            await alarm.sleep(nanoseconds: min(interval, Self.reviewIntervals.upperBound))
             await reviewAll(on: worker)
         } while !table.requests.isEmpty
         table.isReviewing = false

@@ -31,12 +31,13 @@ final class HandshakeScheduler {
         return result
     }
 
-    /// In a round, each queue advances one connection. There is at most one round between two polls.
+    /// In a round, each queue advances one connection, or several that need no handshake. There is at most one round between two polls.
     private func run() async {
         while !queues.isEmpty {
             repeat { await loop.yield() } while loop.isBusy && mesh_thread_cpu_ns() < nextRoundAt
             nextRoundAt = mesh_thread_cpu_ns()
-            charge { queues.removeAll { !$0.advance() } }
+            let isShared = queues.count > 1
+            charge { queues.removeAll { !$0.advance(isShared: isShared) } }
         }
     }
 }
@@ -58,6 +59,9 @@ public final class HandshakeQueue {
     private static let maxArrivalsPerAdmission = 16
     /// Maximum connections shed in one round.
     private static let maxShedPerRound = 32
+    /// Plain connections that are admitted for each step of another queue's handshake, which costs far more. Otherwise a burst for another site
+    /// would be shed while its first requests dial that site.
+    private static let plainPerHandshake = 16
 
     private unowned let loop: Loop
     /// Handshakes that have begun. They go before arrivals, so that work already done is not lost.
@@ -66,8 +70,13 @@ public final class HandshakeQueue {
     private var arrivalsSinceAdmission = 0
     private var roomActions: [() -> Void] = []
     private var isScheduled = false
+    /// Whether its connections have no TLS.
+    private let isPlain: Bool
 
-    init(loop: Loop) { self.loop = loop }
+    init(loop: Loop, isPlain: Bool = false) {
+        self.loop = loop
+        self.isPlain = isPlain
+    }
 
     var arrivalCount: Int { arrivals.count }
 
@@ -95,9 +104,11 @@ public final class HandshakeQueue {
         loop.handshakes.add(self)
     }
 
+    /// - Parameter isShared: whether other queues have work too.
     /// - Returns: whether work is left.
-    fileprivate func advance() -> Bool {
-        if steps.isEmpty { admitNext() } else { steps.removeFirst().resume() }
+    fileprivate func advance(isShared: Bool) -> Bool {
+        let admissions = isPlain && isShared ? Self.plainPerHandshake : 1
+        if steps.isEmpty { for _ in 0..<admissions { admitNext() } } else { steps.removeFirst().resume() }
         while hasRoom, let action = roomActions.popLast() { action() }
         isScheduled = !steps.isEmpty || !arrivals.isEmpty
         return isScheduled

@@ -103,7 +103,7 @@ public actor Worker {
 
     private func handshakes(of service: HTTPService) -> HandshakeQueue {
         if let known = handshakes[ObjectIdentifier(service)] { return known }
-        let created = HandshakeQueue(loop: loop)
+        let created = HandshakeQueue(loop: loop, isPlain: service.secured.current.tls == nil)
         handshakes[ObjectIdentifier(service)] = created
         return created
     }
