@@ -15,8 +15,6 @@ package protocol BackgroundRunner: Sendable {
     func start(_ request: BackgroundRequest, _ call: Call) async throws(APIError)
     /// - Returns: nil if it has no such response, or no longer.
     func pending(_ id: StoredObjectID) -> PendingResponse?
-    /// Whether it has read what it had before the node's start.
-    var isLoaded: Bool { get }
     func cancel(_ id: StoredObjectID) async
     /// Waits a moment for a response that its user sees as cancelled to be stored. Returns at once for any other.
     func awaitStored(_ id: StoredObjectID) async

@@ -12,8 +12,6 @@ extension NodeAPI {
     func handleResponseQuery(_ query: StoredObjectQuery, _ id: StoredObjectID, _ requester: StoredObjectRequester) async
         -> MeshResponse
     {
-        // Read first: a background response may be loaded while the store is asked.
-        let isLoaded = backgroundRunner?.isLoaded != false
         do throws(APIError) {
             if query.verb == .items { return try await items(query.arguments, requester) }
             if query.verb == .inputItems || query.verb == .context { await backgroundRunner?.awaitStored(id) }
@@ -30,9 +28,6 @@ extension NodeAPI {
             default: return .refusal(400, "bad_question", "a response can only be read, cancelled or deleted")
             }
         } catch {
-            guard isLoaded || error.status != 404 else {
-                return .refusal(503, "batches_not_read_yet", "this node has just started: try again in a moment")
-            }
             return .refusal(error.status, error.code ?? "", error.message)
         }
     }

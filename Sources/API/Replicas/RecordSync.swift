@@ -60,9 +60,10 @@ package final class RecordSync: Sendable {
         await reconcileStores()
     }
 
-    /// Forgets what has expired, and brings back from the stores what a wrong clock has made the log forget.
+    /// Saves what is only in memory, forgets what has expired, and brings back from the stores what a wrong clock has made the log forget.
     func prune() async {
         if await records.noticeEarlierClock() { await reconcileStores() }
+        try? await records.saveWithdrawals()
         try? await records.prune()
     }
 
@@ -86,8 +87,8 @@ package final class RecordSync: Sendable {
         }
     }
 
-    private static func chunks(of ids: [String]) -> [[String]] {
-        stride(from: 0, to: ids.count, by: recordsPerWrite).map { Array(ids[$0...].prefix(recordsPerWrite)) }
+    private static func chunks<Element>(of all: [Element]) -> [[Element]] {
+        stride(from: 0, to: all.count, by: recordsPerWrite).map { Array(all[$0...].prefix(recordsPerWrite)) }
     }
 
     /// Returns once the stores have all that is in the log.
@@ -96,17 +97,22 @@ package final class RecordSync: Sendable {
     @discardableResult
     func applyChanges() async -> Bool {
         await inTurn { [self] () throws(StorageError) in
-            var (stores, position) = state.withLock { ($0.stores, $0.applied) }
+            let stores = state.withLock { $0.stores }
+            var position = state.withLock { $0.applied }
             var failure: StorageError?
             var hasMore = true
-            while hasMore {
-                let page = try await records.changes(after: position)
-                let byKind = Dictionary(grouping: page.records, by: \.kind)
-                // A full disk must not keep a later revocation from taking effect in memory.
+            // A full disk must not keep a later revocation from taking effect in memory.
+            func apply(_ changes: [ReplicatedRecord]) async {
+                let byKind = Dictionary(grouping: changes, by: \.kind)
                 for store in stores {
                     guard let changes = byKind[store.recordKind] else { continue }
                     do throws(StorageError) { try await store.apply(changes) } catch { failure = error }
                 }
+            }
+            await apply(await records.unsavedWithdrawals())
+            while hasMore {
+                let page = try await records.changes(after: position)
+                await apply(page.records)
                 position = page.end
                 hasMore = page.hasMore
             }
@@ -139,8 +145,8 @@ package final class RecordSync: Sendable {
 
     /// Takes in another replica's records, and returns whether they are in effect and saved.
     func merge(_ changes: [ReplicatedRecord]) async -> Bool {
-        guard await succeeds({ () throws(StorageError) in try await records.merge(changes) }) else { return false }
-        return await applyChanges()
+        let isSaved = await succeeds { () throws(StorageError) in try await records.merge(changes) }
+        return await applyChanges() && isSaved
     }
 
     /// Fetches all records in which another replica differs from this one.
@@ -148,19 +154,22 @@ package final class RecordSync: Sendable {
         guard let theirs = await peer.summary() else { return false }
         let buckets = await records.summary.buckets(differingFrom: theirs)
         var position: Int64 = 0
+        var isSaved = true
         while !buckets.isEmpty {
-            guard let page = await peer.records(BucketRequest(buckets: buckets, after: position)), await merge(page.records)
-            else { return false }
+            guard let page = await peer.records(BucketRequest(buckets: buckets, after: position)) else { return false }
+            // A later page may have a withdrawal.
+            if await !merge(page.records) { isSaved = false }
             guard page.hasMore, page.end > position else { break }
             position = page.end
         }
-        return true
+        return isSaved
     }
 
     /// Sends this node's own changes after a sequence number.
     ///
     /// - Returns: the number up to which the other replica has them; nil if it has not taken them all.
     func push(to peer: Peer, after sequence: Int64) async -> Int64? {
+        for unsaved in Self.chunks(of: await records.unsavedWithdrawals(onlyOwn: true)) { _ = await peer.merge(unsaved) }
         var position = sequence
         while true {
             guard let page = try? await records.changes(after: position, onlyOwn: true) else { return nil }

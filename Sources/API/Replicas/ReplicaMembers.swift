@@ -11,6 +11,8 @@ package struct ReplicaStatus: Codable, Sendable {
     package var settings: [String: String]
     /// The names of its `SharedLimit`s.
     var limits: Set<String>
+    /// Nil from a node of version 0.5.
+    var isDraining: Bool?
 }
 
 /// The other nodes of the site, as far as they are replicas or claim to be.
@@ -89,8 +91,12 @@ package struct ReplicaMembers: Sendable {
         byNode[node] = isRetired ? nil : member
     }
 
-    func share(of limit: String, for me: NodeID) -> ReplicaShare {
-        let others = byNode.filter { $0.value.isPresent && $0.value.status?.limits.contains(limit) == true }.keys
+    /// A drained replica leaves its part to those that are not drained. It sends them its own users.
+    func share(of limit: String, for me: NodeID, isDraining: Bool = false) -> ReplicaShare {
+        let others = byNode.filter { _, member in
+            guard member.isPresent, let status = member.status, status.limits.contains(limit) else { return false }
+            return isDraining || status.isDraining != true
+        }.keys
         return ReplicaShare(position: others.count { $0 < me }, count: others.count + 1)
     }
 }

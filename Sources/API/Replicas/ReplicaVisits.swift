@@ -40,7 +40,8 @@ package final class ReplicaVisits: Sendable {
     func status(of replicas: Replicas) async -> ReplicaStatus {
         let limits = replicas.registry.current.sharedLimits.flatMap { $0() }
         return ReplicaStatus(
-            digest: await replicas.records.summary.digest, settings: settings.current, limits: Set(limits.map(\.name)))
+            digest: await replicas.records.summary.digest, settings: settings.current, limits: Set(limits.map(\.name)),
+            isDraining: isDraining)
     }
 
     /// Runs until the process exits.
@@ -128,10 +129,12 @@ package final class ReplicaVisits: Sendable {
         state.withLock { $0.restingUntil[node] = mesh_monotonic_ns() + Self.restNanoseconds }
     }
 
+    private var isDraining: Bool { meshState.view.mesh.isDraining(meshState.me) }
+
     private func divideLimits(among replicas: Replicas) {
         let members = replicas.members.withLock { $0 }
         for limit in replicas.registry.current.sharedLimits.flatMap({ $0() }) {
-            limit.apply(members.share(of: limit.name, for: meshState.me))
+            limit.apply(members.share(of: limit.name, for: meshState.me, isDraining: isDraining))
         }
     }
 }

@@ -184,9 +184,6 @@ extension BatchesCapability {
         guard let job = manager?.find(query.id), !job.isResponse, requester.owns(job.manifest.owner),
             manager?.isShown(job) == true
         else {
-            if manager?.isLoaded == false {
-                return .refusal(503, "batches_not_read_yet", "this node has just started: try again in a moment")
-            }
             return .refusal(404, "batch_not_found", "you have no batch \(query.id): it does not exist or has expired")
         }
         if query.verb != .delete,

@@ -6,6 +6,7 @@ import datetime
 import json
 import pathlib
 import re
+import resource
 import secrets
 import shutil
 import signal
@@ -118,10 +119,38 @@ def test_a_block_holds_everywhere_until_it_is_lifted_anywhere(site):
 
 
 @contextlib.contextmanager
+def full_disk(node):
+    """No file of the node can be written."""
+    before = resource.prlimit(node.process.pid, resource.RLIMIT_FSIZE, (1, resource.RLIM_INFINITY))
+    yield
+    resource.prlimit(node.process.pid, resource.RLIMIT_FSIZE, before)
+
+
+@contextlib.contextmanager
 def unwritable(database):
     with contextlib.closing(sqlite3.connect(database, isolation_level=None, timeout=SECONDS)) as connection:
         connection.execute("BEGIN IMMEDIATE")
         yield
+
+
+@pytest.mark.parametrize("side", ["sender", "receiver"])
+@pytest.mark.parametrize("withdrawal", ["revocation", "removal", "block", "logout"])
+def test_a_withdrawal_holds_everywhere_while_a_disk_is_full(site, withdrawal, side):
+    first, second = site.nodes
+    person = operate(first, "POST", "/mesh/users", {"name": "alice"})
+    login = succeeded(first.client.post("/page/link", json={"secret": person["link"].partition("#link=")[2]}))["token"]
+    key = succeeded(first.client.post("/v1/keys", json={"name": "k"}, headers=bearer(login)))
+    token, method, path, body, headers = {
+        "revocation": (key["key"], "DELETE", f"/v1/keys/{key['id']}", None, OPERATOR),
+        "removal": (key["key"], "DELETE", "/mesh/users/alice", None, OPERATOR),
+        "block": (key["key"], "POST", "/mesh/blocks", {"kind": "user", "subject": "alice", "reason": "-"}, OPERATOR),
+        "logout": (login, "DELETE", "/page/session", None, bearer(login)),
+    }[withdrawal]
+    assert status(second, token) == 200
+    full = first if side == "sender" else second
+    with full_disk(full):
+        assert first.client.request(method, path, json=body, headers=headers).is_success == (side == "receiver")
+        wait_for("it holds", lambda: all(status(node, token) in (401, 403) for node in site.nodes), SECONDS)
 
 
 @pytest.mark.parametrize(("withdrawal", "database"), [
@@ -285,6 +314,16 @@ def test_a_servers_slots_count_once(tmp_path, server):
         stop(second)
         site.await_agreement(first)
         wait_for("one has them all", lambda: slots(first) == 5, SECONDS)
+
+
+def test_a_drained_replica_leaves_its_slots_to_the_others(tmp_path, server):
+    model = entry(server)
+    model["backend"]["slots"] = 8
+    with Replicas(tmp_path, 2, models=[model]) as site:
+        first, second = site.nodes
+        for command, slots in (("drain", 8), ("undrain", 4)):
+            second.command(command).check_returncode()
+            wait_for(f"it has {slots}", lambda slots=slots: metric(first, "meshnode_admission_slots") == slots, SECONDS)
 
 
 def test_connect_tries_the_replicas_of_a_key(site, tmp_path):

@@ -256,7 +256,7 @@ def test_a_full_disk(place: Place):
         assert "meshnode_state_free_bytes 0\n" in place.ask("/metrics").text
         assert place.ask("/v1/keys", "user", json={"name": "x"}).status_code in (201, 503)
         refusal = place.ask("/mesh/users/gus", method="DELETE").text
-        assert "gus is locked out only at this node" in refusal and "disk is full" in refusal
+        assert "gus is locked out, but" in refusal and "disk is full" in refusal
         for words in ("cannot store receipts at the moment", "cannot write provenance records, will retry"):
             # A failure is counted before it is logged.
             wait_for(words, lambda: words in place.log(), 10)

@@ -367,7 +367,7 @@ extension KeyStore {
         do throws(StorageError) { try await saveRevocation(of: id) } catch {
             state.withLock { $0.unsavedRevocations[id] = key }
             log(.error, "the revocation of key \(id) could not be saved: \(error)")
-            throw .unsaved("the key is revoked only at this node, and only until it restarts", error)
+            throw .unsaved("the key is revoked, but may work again after a restart", error)
         }
         return key
     }

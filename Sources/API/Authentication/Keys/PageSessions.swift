@@ -72,7 +72,7 @@ extension KeyStore {
             return closed
         }
         do throws(StorageError) { try await records?.publish(closed.map { $0.value.removal(digest: $0.key) }) } catch {
-            throw .unsaved("the login has ended at this replica, but that could not be saved", error)
+            throw .unsaved("the login has ended, but that could not be saved", error)
         }
     }
 

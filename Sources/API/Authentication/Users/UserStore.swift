@@ -31,6 +31,8 @@ package actor UserStore {
     var unsavedRemovals: [String: LocalUser] = [:]
     /// Users whose removal has failed at some step, by ID. The other replicas may not know of it.
     private var failedRemovals: [String: LocalUser] = [:]
+    /// The digests of logins that have ended only in memory.
+    private var unsavedLogouts: Set<String> = []
 
     /// Opens the database. A damaged file is moved aside and logged.
     package init(
@@ -136,21 +138,25 @@ package actor UserStore {
         let unsaved = unsavedRemovals.values.first { $0.name == name.lowercased() || $0.id == name }
         guard let user = try user(meantBy: name) ?? unsaved else { return nil }
         let secrets = UserSecret.Kind.allCases.flatMap { self.secrets($0, of: user) }
+        let changes = [LocalUser.removal(id: user.id)] + secrets.map { UserSecret.removal(digest: $0.digest.hex) }
         do throws(APIError) {
             try erase(user)
-            try await publish([LocalUser.removal(id: user.id)] + secrets.map { UserSecret.removal(digest: $0.digest.hex) })
+            try await publish(changes)
         } catch {
             failedRemovals[user.id] = user
+            // The other replicas learn of it, even if this is not saved either.
+            try? await records?.publish(changes)
             throw error
         }
         failedRemovals[user.id] = nil
         return user
     }
 
-    /// Tries again to save the removals that have failed.
+    /// Tries again to save the removals and logouts that have failed.
     ///
     /// - Returns: the users whose removal is saved now.
     package func saveRemovals() async -> [LocalUser] {
+        try? await saveLogouts()
         var saved: [LocalUser] = []
         for user in failedRemovals.values {
             do throws(StorageError) {
@@ -165,7 +171,7 @@ package actor UserStore {
 
     private func erase(_ user: LocalUser) throws(APIError) {
         do throws(StorageError) { try delete(user) } catch {
-            throw unsaved("\(user.name) is locked out only at this node, and only until it restarts", error)
+            throw unsaved("\(user.name) is locked out, but may get in again after a restart", error)
         }
     }
 
@@ -206,12 +212,29 @@ package actor UserStore {
     /// Ends the login of one browser.
     package func logOut(token: String) async throws(APIError) {
         guard let login = state.withLock({ $0.secrets[.of(token)] }) else { return }
-        try await publish(replace([login], with: nil))
+        try await end([login])
     }
 
     /// Ends the logins of all of a user's browsers.
-    package func logOut(_ user: LocalUser) async throws(APIError) {
-        try await publish(replace(secrets(.login, of: user), with: nil))
+    package func logOut(_ user: LocalUser) async throws(APIError) { try await end(secrets(.login, of: user)) }
+
+    /// They stop working at once, even if the disk write fails.
+    private func end(_ logins: [UserSecret]) async throws(APIError) {
+        state.withLock { state in for login in logins { state.secrets[login.digest] = nil } }
+        unsavedLogouts.formUnion(logins.map(\.digest.hex))
+        do throws(StorageError) { try await saveLogouts() } catch {
+            throw unsaved("the login has ended, but may work again after a restart", error)
+        }
+    }
+
+    private func saveLogouts() async throws(StorageError) {
+        let digests = unsavedLogouts
+        guard !digests.isEmpty else { return }
+        try await records?.publish(digests.map(UserSecret.removal(digest:)))
+        try database.transaction { (database) throws(StorageError) in
+            for digest in digests { try UserTables.deleteSecret(digest: digest, database) }
+        }
+        unsavedLogouts.subtract(digests)
     }
 
     private func secrets(_ kind: UserSecret.Kind, of user: LocalUser) -> [UserSecret] {
@@ -221,16 +244,16 @@ package actor UserStore {
     /// This must not be `async`: another request could then run between the caller's check and this change, and use the same link.
     ///
     /// - Returns: the changes to publish.
-    private func replace(_ old: [UserSecret], with new: UserSecret?) throws(APIError) -> [ReplicatedRecord] {
+    private func replace(_ old: [UserSecret], with new: UserSecret) throws(APIError) -> [ReplicatedRecord] {
         try write { (database) throws(StorageError) in
             for secret in old { try UserTables.deleteSecret(digest: secret.digest.hex, database) }
-            if let new { try UserTables.insert(new, database) }
+            try UserTables.insert(new, database)
         }
         state.withLock { state in
             for secret in old { state.secrets[secret.digest] = nil }
-            if let new { state.secrets[new.digest] = new }
+            state.secrets[new.digest] = new
         }
-        return old.map { UserSecret.removal(digest: $0.digest.hex) } + [new?.record].compactMap(\.self)
+        return old.map { UserSecret.removal(digest: $0.digest.hex) } + [new.record]
     }
 
     private func write<Value>(_ body: (borrowing Database) throws(StorageError) -> Value) throws(APIError) -> Value {

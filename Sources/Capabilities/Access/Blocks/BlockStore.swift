@@ -9,8 +9,8 @@ import Trust
 /// This node's blocks. They take effect immediately and are persisted in `blocks.db`.
 package final class BlockStore: Sendable {
     private let state: Locked<[Block]>
-    /// Blocks that could not be saved or shared, by ID, each with its changes for the other replicas.
-    private let unsaved = Locked<[String: (block: Block, changes: [ReplicatedRecord])]>([:])
+    /// The blocks that are being lifted. They hold until the disk has lost them.
+    private let lifting = Locked<[String]>([])
     /// The active blocks, as the rest of the node reads them.
     package let blocks: Blocks
     private let storage: BlockDatabase
@@ -26,7 +26,8 @@ package final class BlockStore: Sendable {
         log: @escaping @Sendable (LogLevel, String) -> Void
     ) throws(StorageError) {
         let database = try DatabaseFile.open(path, migrations: BlockDatabase.migrations, nowSeconds: nowSeconds)
-        var found = try BlockDatabase.load(database).filter { $0.isActive(nowSeconds: Retention.seconds(nowSeconds)) }
+        let stored = try BlockDatabase.load(database)
+        var found = stored.filter { $0.isActive(nowSeconds: Retention.seconds(nowSeconds)) }
         if let damaged = database.damagedFile {
             let reason = "\(path) was damaged and is now \(damaged); the blocks in it are lost"
             log(.error, "\(reason): this node is isolated until its operator lifts that (meshnode isolate --off)")
@@ -41,7 +42,7 @@ package final class BlockStore: Sendable {
         blocks.set(found)
         self.log = log
         self.records = records
-        storage = BlockDatabase(database: database, thread: thread)
+        storage = BlockDatabase(database: database, thread: thread, written: Set((stored + found).map(\.id)))
         for block in found {
             log(.warning, "active block: \(block.kind.rawValue) \(block.subject) is blocked by \(block.by): \(block.reason)")
         }
@@ -67,26 +68,16 @@ package final class BlockStore: Sendable {
         }
         // A block that has ended by this node's clock may still hold by the others'.
         let replaced = removed.filter { $0.isActive(nowSeconds: nowSeconds) }
-        let changes = [block.record] + replaced.map(\.removal)
-        do throws(APIError) {
-            try await persist(block, replacing: removed, changes, "the block is active at this node until it restarts")
-        } catch {
-            unsaved.withLock { $0[block.id] = (block, changes.compactMap(\.self)) }
-            throw error
-        }
+        try await persist([block.record] + replaced.map(\.removal), "the block is active until a restart")
         return block
     }
 
-    /// Tries again to save the blocks that hold only in memory. One that was lifted or replaced meanwhile stays so: the database no longer
-    /// expects it, and its removal wins at the replicas.
-    func saveBlocks() async {
-        for (block, changes) in unsaved.withLock({ $0.values }) {
-            do throws(StorageError) {
-                try await storage.writeIfUnwritten(block)
-                try await records?.publish(changes)
-            } catch { return }
-            unsaved.withLock { $0[block.id] = nil }
-        }
+    /// Tries again to save the blocks that hold only in memory.
+    func saveBlocks() async { try? await save() }
+
+    /// Makes the database equal to the memory as it is when the write begins. So the order of the calls does not matter.
+    func save() async throws(StorageError) {
+        try await storage.write { self.lifting.withLock { lifting in self.storedBlocks { !lifting.contains($0.id) } } }
     }
 
     /// Lifts blocks. Writes to disk first, so that a lifted block never returns after a restart.
@@ -95,8 +86,13 @@ package final class BlockStore: Sendable {
     func lift(nowSeconds: UInt64, where matches: (Block) -> Bool) async throws(APIError) -> [Block] {
         let removed = storedBlocks(matches)
         guard !removed.isEmpty else { return [] }
-        try await persist(nil, replacing: removed, removed.map(\.removal), "the block is still active: it was to be lifted")
+        lifting.withLock { $0 += removed.map(\.id) }
+        defer {
+            lifting.withLock { ids in for block in removed { _ = ids.firstIndex(of: block.id).map { ids.remove(at: $0) } } }
+        }
+        do throws(StorageError) { try await save() } catch { throw failure(error, "the block is still active: it was to be lifted") }
         remove(removed)
+        try await persist(removed.map(\.removal), "the block is lifted")
         return removed.filter { $0.isActive(nowSeconds: nowSeconds) }
     }
 
@@ -138,24 +134,17 @@ package final class BlockStore: Sendable {
         }
     }
 
-    func save(_ blocks: [Block], liftedIDs: Set<String>) async throws(StorageError) {
-        for block in blocks { try await storage.write(block, replacing: [block.id]) }
-        if !liftedIDs.isEmpty { try await storage.write(nil, replacing: Array(liftedIDs)) }
+    /// - Parameter changes: for the other replicas, which get them even if nothing can be saved. Nil stands for one that they do not share.
+    private func persist(_ changes: [ReplicatedRecord?], _ state: String) async throws(APIError) {
+        var problem: StorageError?
+        do throws(StorageError) { try await records?.publish(changes.compactMap(\.self)) } catch { problem = error }
+        do throws(StorageError) { try await save() } catch { problem = error }
+        if let problem { throw failure(problem, state) }
     }
 
-    /// - Parameter changes: for the other replicas. Nil stands for one that they do not share.
-    private func persist(_ block: Block?, replacing removed: [Block], _ changes: [ReplicatedRecord?], _ state: String)
-        async throws(APIError)
-    {
-        do throws(StorageError) {
-            try await storage.write(block, replacing: removed.map(\.id))
-            try await records?.publish(changes.compactMap(\.self))
-        } catch {
-            log(.error, "cannot save a change to the blocks: \(error)")
-            throw APIError(
-                503, type: "server_error", code: "storage_unavailable", "\(state), but that could not be saved: try again"
-            )
-        }
+    private func failure(_ error: StorageError, _ state: String) -> APIError {
+        log(.error, "cannot save a change to the blocks: \(error)")
+        return APIError(503, type: "server_error", code: "storage_unavailable", "\(state), but that could not be saved: try again")
     }
 }
 
@@ -164,9 +153,8 @@ actor BlockDatabase {
     private let thread: StorageThread
     nonisolated var unownedExecutor: UnownedSerialExecutor { thread.asUnownedSerialExecutor() }
     private let database: Database
-    /// IDs of active blocks that could not be written. `pendingDeletes` holds the rows they replaced, which the next write deletes.
-    private var unwritten: Set<String> = []
-    private var pendingDeletes: Set<String> = []
+    /// The IDs of the rows.
+    private var written: Set<String>
 
     static let migrations = [
         """
@@ -176,7 +164,8 @@ actor BlockDatabase {
         """
     ]
 
-    init(database: consuming Database, thread: StorageThread) {
+    init(database: consuming Database, thread: StorageThread, written: Set<String>) {
+        self.written = written
         self.database = database
         self.thread = thread
     }
@@ -212,42 +201,23 @@ actor BlockDatabase {
         try statement.run()
     }
 
-    /// Writes a change in one transaction.
+    /// Writes what differs, in one transaction.
     ///
-    /// - Parameter removed: IDs of blocks that were lifted or replaced, or have expired. Even if `added` cannot be written it still replaces them:
-    ///   none returns once writes succeed again.
-    func write(_ added: Block?, replacing removed: [String]) throws(StorageError) {
-        do throws(StorageError) {
-            try write(added, without: pendingDeletes.union(removed))
-            pendingDeletes = []
-            unwritten.subtract(removed)
-        } catch {
-            if let added {
-                pendingDeletes.formUnion(removed.filter { !unwritten.contains($0) })
-                unwritten.subtract(removed)
-                unwritten.insert(added.id)
-            }
-            throw error
-        }
-    }
-
-    func writeIfUnwritten(_ block: Block) throws(StorageError) {
-        guard unwritten.contains(block.id) else { return }
-        try write(block, without: pendingDeletes.union([block.id]))
-        pendingDeletes = []
-        unwritten.remove(block.id)
-    }
-
-    private func write(_ added: Block?, without rows: Set<String>) throws(StorageError) {
-        try database.transaction { (database) throws(StorageError) in
+    /// - Parameter latest: is called in turn, so that an older state never overwrites a newer one.
+    func write(_ latest: @Sendable () -> [Block]) throws(StorageError) {
+        let blocks = latest()
+        let ids = Set(blocks.map(\.id))
+        guard ids != written else { return }
+        try database.transaction { [written] (database) throws(StorageError) in
             var statement = try database.prepare("DELETE FROM blocks WHERE id = ?")
-            for id in rows {
+            for id in written.subtracting(ids) {
                 try statement.bind(1, id)
                 try statement.run()
                 statement.reset()
             }
-            if let added { try Self.insert(added, database) }
+            for block in blocks where !written.contains(block.id) { try Self.insert(block, database) }
         }
+        written = ids
     }
 }
 

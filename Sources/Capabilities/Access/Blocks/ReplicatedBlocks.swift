@@ -4,7 +4,7 @@ import Selection
 import Storage
 
 extension Block {
-    fileprivate static let recordKind = "block"
+    fileprivate static let recordKind = ReplicatedRecord.blockKind
 
     /// An isolation stays at its node. It cuts that off from its replicas, so they could not lift it together.
     fileprivate var isShared: Bool { kind != .isolation }
@@ -38,6 +38,6 @@ struct ReplicatedBlocks: ReplicatedStore {
         let liftedIDs = Set(records.filter(\.isRemoval).map(\.id))
         let (added, lifted) = store.merge(blocks, liftedIDs: liftedIDs)
         if !added.isEmpty || !lifted.isEmpty { await onChange(added, lifted) }
-        try await store.save(blocks, liftedIDs: liftedIDs)
+        try await store.save()
     }
 }

@@ -32,7 +32,6 @@ package final class BatchManager: Sendable {
     private let list: Locked<BatchList>
     private let nextWorkerIndex = Atomic<Int>(0)
     let isShuttingDown = Atomic<Bool>(false)
-    private let hasLoaded = Atomic<Bool>(false)
     /// The number of batches being processed. Those in the waiting room are not.
     private let activeCount = Atomic<Int>(0)
     /// The number of batches that are being taken over and read.
@@ -53,19 +52,22 @@ package final class BatchManager: Sendable {
     private static let maxPreparing = 32
     private static let preparingIntervalNanoseconds: UInt64 = 10_000_000
 
-    /// Resumes all unfinished batches in the background.
+    /// Returns once the stored batches are read, so that no route answers from a part of them. The unfinished ones resume in the background.
     func start(_ api: NodeAPI) {
+        let stored = Blocking.run {
+            await self.store.removeIncomplete()
+            return await self.loadNewBatches(api)
+        }
         workers[0].spawn { context in
             let alarm = Alarm(loop: context.loop)
-            await self.store.removeIncomplete()
+            var unfinished = stored
             while !self.isShuttingDown.load(ordering: .relaxed) {
-                let unfinished = await self.loadNewBatches(api)
-                self.hasLoaded.store(true, ordering: .relaxed)
                 await self.run(stored: unfinished, api, alarm)
                 let count = await self.sweep(api)
                 await alarm.sleep(
                     nanoseconds: max(Self.minSweepIntervalNanoseconds, UInt64(count) * Self.sweepIntervalPerBatchNanoseconds)
                 )
+                unfinished = await self.loadNewBatches(api)
             }
         }
     }
@@ -149,9 +151,6 @@ package final class BatchManager: Sendable {
         isShuttingDown.store(true, ordering: .relaxed)
         for job in all { job.detach() }
     }
-
-    /// Whether the batches stored before startup have been loaded.
-    var isLoaded: Bool { hasLoaded.load(ordering: .relaxed) }
 
     /// Whether no batch is being processed.
     var isIdle: Bool { activeCount.load(ordering: .relaxed) == 0 }

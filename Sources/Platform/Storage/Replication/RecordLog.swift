@@ -14,6 +14,19 @@ public actor RecordLog {
     static let pageRecords = 1000
     static let pageBytes = 1 << 20
 
+    /// Maximum number of withdrawals that wait in memory for the disk.
+    private static let maxUnsaved = 100_000
+
+    private struct Key: Hashable {
+        let kind: String
+        let id: String
+
+        init(_ record: ReplicatedRecord) {
+            kind = record.kind
+            id = record.id
+        }
+    }
+
     private static let columns = "sequence, kind, id, version, value, expires_at"
     private static let migrations = [
         """
@@ -32,6 +45,8 @@ public actor RecordLog {
     private let maxRecords: Int
     private let wallSeconds: @Sendable () -> UInt64
     private var latestSeconds: UInt64
+    /// Withdrawals that could not be written. Each is newer than its thing's record in the database.
+    private var unsaved: [Key: (record: ReplicatedRecord, isOwn: Bool)] = [:]
     public private(set) var summary: RecordSummary
     public private(set) var count: Int
     /// The sequence number of the latest change.
@@ -39,7 +54,7 @@ public actor RecordLog {
 
     /// A damaged file is set aside. The node's stores and the other replicas then fill the new one.
     ///
-    /// - Parameter maxRecords: beyond it, only removals and changes of known things are accepted.
+    /// - Parameter maxRecords: beyond it, only withdrawals and changes of known things are accepted.
     public init(
         path: String, thread: StorageThread, maxRecords: Int = 2_000_000, wallSeconds: @escaping @Sendable () -> UInt64
     ) throws(StorageError) {
@@ -79,18 +94,41 @@ public actor RecordLog {
     /// Takes in another replica's records.
     public func merge(_ records: [ReplicatedRecord]) throws(StorageError) { try merge(records, isOwn: false) }
 
+    /// Tries again to write the withdrawals that are only in memory.
+    public func saveWithdrawals() throws(StorageError) { try merge([], isOwn: false) }
+
+    /// The withdrawals that are only in memory.
+    public func unsavedWithdrawals(onlyOwn: Bool = false) -> [ReplicatedRecord] {
+        unsaved.values.filter { $0.isOwn || !onlyOwn }.map(\.record)
+    }
+
     private func merge(_ records: [ReplicatedRecord], isOwn: Bool) throws(StorageError) {
-        guard !records.isEmpty else { return }
+        guard !records.isEmpty || !unsaved.isEmpty else { return }
         let now = wallSeconds()
-        try change { () throws(StorageError) in
-            for record in records where now < record.expiresAt ?? .max { try keepIfGreater(record, isOwn: isOwn) }
+        let current = records.filter { now < $0.expiresAt ?? .max }
+        do throws(StorageError) {
+            try change { () throws(StorageError) in
+                for held in unsaved.values { try keepIfGreater(held.record, isOwn: held.isOwn) }
+                for record in current { try keepIfGreater(record, isOwn: isOwn) }
+            }
+            unsaved = [:]
+        } catch {
+            for record in current where record.isWithdrawal { hold(record, isOwn: isOwn) }
+            throw error
         }
+    }
+
+    private func hold(_ record: ReplicatedRecord, isOwn: Bool) {
+        let held = unsaved[Key(record)]?.record
+        guard held != nil || unsaved.count < Self.maxUnsaved else { return }
+        if let known = held ?? (try? self.record(kind: record.kind, id: record.id)), known >= record { return }
+        unsaved[Key(record)] = (record, isOwn)
     }
 
     private func keepIfGreater(_ record: ReplicatedRecord, isOwn: Bool) throws(StorageError) {
         let known = try self.record(kind: record.kind, id: record.id)
         if let known, known >= record { return }
-        guard known != nil || record.isRemoval || count < maxRecords else {
+        guard known != nil || record.isWithdrawal || count < maxRecords else {
             throw StorageError(.constraint, "the site's replicas share \(count) records, which is the limit")
         }
         let (bucket, hash) = (record.bucket, record.hash)
@@ -184,7 +222,8 @@ public actor RecordLog {
         try rows.bind(1, sequence)
         var bytes = 0
         while !page.hasMore, try rows.step() {
-            let record = Self.record(in: rows)
+            let stored = Self.record(in: rows)
+            let record = unsaved.isEmpty ? stored : unsaved[Key(stored)]?.record ?? stored
             page.records.append(record)
             page.end = rows.integer(0)
             bytes += record.value?.utf8.count ?? 0

@@ -32,6 +32,10 @@ public struct ReplicatedRecord: Codable, Sendable, Comparable {
 
     public var isRemoval: Bool { value == nil }
 
+    public static let blockKind = "block"
+    /// Whether it may take something away from a user. It must hold even if it cannot be saved.
+    var isWithdrawal: Bool { isRemoval || kind == Self.blockKind }
+
     public static func < (left: ReplicatedRecord, right: ReplicatedRecord) -> Bool { left.rank < right.rank }
 
     private var rank: (version: Int64, isRemoval: Int, expiresAt: UInt64, value: String) {
