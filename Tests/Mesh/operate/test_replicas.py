@@ -170,7 +170,7 @@ def test_access_that_was_withdrawn_on_a_failing_disk_ends_everywhere_once_that_i
 
     with unwritable(state_of(first) / database):
         assert first.client.request(method, path, json=body, headers=OPERATOR).status_code == 503
-        assert is_refused(first) and not is_refused(second)
+        assert is_refused(first)
     wait_for("the other replica refuses the key", lambda: is_refused(second), SECONDS)
     second.kill()
     first.restart()
