@@ -60,10 +60,9 @@ package final class RecordSync: Sendable {
         await reconcileStores()
     }
 
-    /// Saves what is only in memory, forgets what has expired, and brings back from the stores what a wrong clock has made the log forget.
+    /// Forgets what has expired, and brings back from the stores what a wrong clock has made the log forget.
     func prune() async {
         if await records.noticeEarlierClock() { await reconcileStores() }
-        try? await records.saveWithdrawals()
         try? await records.prune()
     }
 

@@ -22,6 +22,8 @@ package final class ReplicaVisits: Sendable {
     private static let restNanoseconds: UInt64 = 10_000_000_000
     private static let outOfTurnNanoseconds: UInt64 = 1_000_000_000
     private static let roundsPerSave = 3600
+    /// A write to a locked database takes seconds to fail, and holds up the reads.
+    private static let roundsPerWithdrawalRetry = 10
 
     /// This node's `ReplicaStatus.settings`.
     package let settings = Snapshot<[String: String]>([:])
@@ -59,6 +61,8 @@ package final class ReplicaVisits: Sendable {
                 if (try? await replicas.records.save(members: seen)) != nil { saved = Set(members.keys) }
             }
             try? await Task.sleep(for: Self.interval)
+            // Any other write saves them too.
+            if round % Self.roundsPerWithdrawalRetry == 0 { try? await replicas.records.saveWithdrawals() }
             await replicas.sync.prune()
             await replicas.sync.applyChanges()
             _ = beginVisits(for: replicas)

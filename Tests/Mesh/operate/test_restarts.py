@@ -9,13 +9,15 @@ from testkit.clients.tables import await_end, create, repeating_node
 from testkit.rigs.job_sites import OPERATOR, SECONDS
 
 BATCHES = 300
+AT_ONCE = 10
 BLOCKED_USERS = 150
 
 
 def test_the_first_request_finds_all_batches(tmp_path):
     with repeating_node(tmp_path) as node:
-        for _ in range(BATCHES):
-            await_end(node.client, create(node.client, "text\nHello.\n"))
+        for _ in range(BATCHES // AT_ONCE):
+            for created in [create(node.client, "text\nHello.\n") for _ in range(AT_ONCE)]:
+                await_end(node.client, created)
         node.process.terminate()
         node.process.wait(SECONDS)
         with concurrent.futures.ThreadPoolExecutor() as operator:

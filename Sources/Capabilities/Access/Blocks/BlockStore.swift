@@ -90,7 +90,9 @@ package final class BlockStore: Sendable {
         defer {
             lifting.withLock { ids in for block in removed { _ = ids.firstIndex(of: block.id).map { ids.remove(at: $0) } } }
         }
-        do throws(StorageError) { try await save() } catch { throw failure(error, "the block is still active: it was to be lifted") }
+        do throws(StorageError) { try await save() } catch {
+            throw failure(error, "the block is still active: it was to be lifted")
+        }
         remove(removed)
         try await persist(removed.map(\.removal), "the block is lifted")
         return removed.filter { $0.isActive(nowSeconds: nowSeconds) }
@@ -144,7 +146,8 @@ package final class BlockStore: Sendable {
 
     private func failure(_ error: StorageError, _ state: String) -> APIError {
         log(.error, "cannot save a change to the blocks: \(error)")
-        return APIError(503, type: "server_error", code: "storage_unavailable", "\(state), but that could not be saved: try again")
+        return APIError(
+            503, type: "server_error", code: "storage_unavailable", "\(state), but that could not be saved: try again")
     }
 }
 

@@ -53,7 +53,6 @@ extension BatchesCapability: BackgroundRunner {
 
     private func job(of response: StoredObjectID) -> BatchJob? { manager?.find("\(StoredObjectID(.batch, of: response))") }
 
-
     package func pending(_ id: StoredObjectID) -> PendingResponse? {
         guard let job = job(of: id), let response = job.manifest.response else { return nil }
         let state = job.state

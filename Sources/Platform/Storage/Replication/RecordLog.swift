@@ -95,7 +95,7 @@ public actor RecordLog {
     public func merge(_ records: [ReplicatedRecord]) throws(StorageError) { try merge(records, isOwn: false) }
 
     /// Tries again to write the withdrawals that are only in memory.
-    public func saveWithdrawals() throws(StorageError) { try merge([], isOwn: false) }
+    public func saveWithdrawals() throws(StorageError) { if !unsaved.isEmpty { try write([], isOwn: false) } }
 
     /// The withdrawals that are only in memory.
     public func unsavedWithdrawals(onlyOwn: Bool = false) -> [ReplicatedRecord] {
@@ -103,7 +103,10 @@ public actor RecordLog {
     }
 
     private func merge(_ records: [ReplicatedRecord], isOwn: Bool) throws(StorageError) {
-        guard !records.isEmpty || !unsaved.isEmpty else { return }
+        if !records.isEmpty { try write(records, isOwn: isOwn) }
+    }
+
+    private func write(_ records: [ReplicatedRecord], isOwn: Bool) throws(StorageError) {
         let now = wallSeconds()
         let current = records.filter { now < $0.expiresAt ?? .max }
         do throws(StorageError) {
