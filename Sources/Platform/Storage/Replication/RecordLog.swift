@@ -92,7 +92,15 @@ public actor RecordLog {
     }
 
     /// Takes in another replica's records.
-    public func merge(_ records: [ReplicatedRecord]) throws(StorageError) { try merge(records, isOwn: false) }
+    public func merge(_ records: [ReplicatedRecord]) throws(StorageError) {
+        // While a withdrawal is unsaved, it comes back with each comparison of the logs.
+        try merge(unsaved.isEmpty ? records : records.filter(isNews), isOwn: false)
+    }
+
+    private func isNews(_ record: ReplicatedRecord) -> Bool {
+        let known = unsaved[Key(record)]?.record ?? (try? self.record(kind: record.kind, id: record.id))
+        return known.map { $0 < record } ?? true
+    }
 
     /// Tries again to write the withdrawals that are only in memory.
     public func saveWithdrawals() throws(StorageError) { if !unsaved.isEmpty { try write([], isOwn: false) } }
@@ -122,9 +130,7 @@ public actor RecordLog {
     }
 
     private func hold(_ record: ReplicatedRecord, isOwn: Bool) {
-        let held = unsaved[Key(record)]?.record
-        guard held != nil || unsaved.count < Self.maxUnsaved else { return }
-        if let known = held ?? (try? self.record(kind: record.kind, id: record.id)), known >= record { return }
+        guard unsaved.count < Self.maxUnsaved, isNews(record) else { return }
         unsaved[Key(record)] = (record, isOwn)
     }
 
