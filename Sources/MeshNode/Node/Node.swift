@@ -36,8 +36,6 @@ enum ServeCommand {
         let manager = ServiceManager()
         try PackagedService.refuseRoot(in: configuration.stateDirectory)
         Descriptors.raiseLimit()
-        // A limit on the size of files is to fail a write, like a full disk.
-        signal(SIGXFSZ, SIG_IGN)
         try LocalState.holding(StateLink(ofFile: path)) { () throws(CommandFailure) in
             let node = try manager.extendingTimeout { () throws(CommandFailure) in try Node(configuration) }
             onListening()

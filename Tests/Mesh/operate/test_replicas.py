@@ -120,7 +120,7 @@ def test_a_block_holds_everywhere_until_it_is_lifted_anywhere(site):
 
 @contextlib.contextmanager
 def full_disk(node):
-    """No file of the node can be written."""
+    """No file of the node can be written. It must have been started with SIGXFSZ ignored."""
     before = resource.prlimit(node.process.pid, resource.RLIMIT_FSIZE, (1, resource.RLIM_INFINITY))
     yield
     resource.prlimit(node.process.pid, resource.RLIMIT_FSIZE, before)
@@ -137,6 +137,10 @@ def unwritable(database):
 @pytest.mark.parametrize("withdrawal", ["revocation", "removal", "block", "logout"])
 def test_a_withdrawal_holds_everywhere_while_a_disk_is_full(site, withdrawal, side):
     first, second = site.nodes
+    full = first if side == "sender" else second
+    stop(full)
+    full.start(prefix=["env", "--ignore-signal=XFSZ"])
+    site.await_agreement()
     person = operate(first, "POST", "/mesh/users", {"name": "alice"})
     login = succeeded(first.client.post("/page/link", json={"secret": person["link"].partition("#link=")[2]}))["token"]
     key = succeeded(first.client.post("/v1/keys", json={"name": "k"}, headers=bearer(login)))
@@ -147,7 +151,6 @@ def test_a_withdrawal_holds_everywhere_while_a_disk_is_full(site, withdrawal, si
         "logout": (login, "DELETE", "/page/session", None, bearer(login)),
     }[withdrawal]
     assert status(second, token) == 200
-    full = first if side == "sender" else second
     with full_disk(full):
         assert first.client.request(method, path, json=body, headers=headers).is_success == (side == "receiver")
         wait_for("it holds", lambda: all(status(node, token) in (401, 403) for node in site.nodes), SECONDS)

@@ -46,9 +46,9 @@ class Node:
         self.running = contextlib.ExitStack()
         self.earlier_logs = ""
 
-    def start(self) -> None:
+    def start(self, prefix: list[str] | None = None) -> None:
         self.process, self.log_file = self.running.enter_context(
-            serving(self.path, self.environment, program=self.program))
+            serving(self.path, self.environment, prefix, program=self.program))
         wait_for("the node is ready",
                  lambda: self.process.poll() is not None or self.client.get("/readyz").is_success, SECONDS)
         assert self.process.poll() is None, self.log
