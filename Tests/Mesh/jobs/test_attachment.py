@@ -2,6 +2,7 @@
 
 import concurrent.futures
 import contextlib
+import functools
 import hashlib
 import json
 import os
@@ -67,7 +68,9 @@ def test_everything_that_works_by_url_works_through_an_attachment(sites):
             streams = list(threads.map(lambda _: sites.entry.ask(stream=True).text, range(64)))
         assert [stream.count('"server "') for stream in streams] == [8] * 64
         [job] = sites.gpu.jobs("serving")
-        assert "loading m as server" in sites.gpu.command("jobs", "log", job["name"]).stdout
+        # The lines come with the job's next report.
+        read_log = functools.partial(sites.gpu.command, "jobs", "log", job["name"])
+        wait_for("the server's first line", lambda: "loading m as server" in read_log().stdout, SECONDS)
         assert job["name"] in sites.gpu.command("jobs", "--wide").stdout
 
 
