@@ -299,7 +299,7 @@ def test_a_budget_is_spent_only_when_its_tokens_are_used(tmp_path, server, windo
         with concurrent.futures.ThreadPoolExecutor() as users:
             assert {answer.status_code for answer in users.map(ask, range(3))} == {200}
         refused = next(answer for answer in map(ask, range(100)) if not answer.is_success)
-        assert refused.json()["error"]["code"] == "insufficient_quota"
+        assert refused.json()["error"]["code"] == "insufficient_quota", refused.text
         used = len(server.generated) * sum(USAGE.values())
         assert 2000 - 1200 - 10 < used < 2000 - 1200 + sum(USAGE.values())
 

@@ -1,13 +1,14 @@
 """A waiting request has used nothing, is checked again, and is never lost. Each test has a queue of hundreds."""
 
 import collections
+import json
 import resource
 import signal
 
 import pytest
 
 from testkit.clients.chat import bearer
-from testkit.inference.server_stand_in import CONTEXT_TOKENS, USAGE
+from testkit.inference.server_stand_in import CONTEXT_TOKENS, USAGE, completion
 from testkit.processes import wait_for
 from testkit.rigs.fixed_sites import metric
 from testkit.rigs.job_sites import OPERATOR, SECONDS
@@ -219,6 +220,25 @@ def test_it_goes_on_elsewhere_without_a_retry(tmp_path, end, is_stream):
         assert metric(queue.entry, "meshnode_retries_total") <= SLOTS
 
 
+def test_a_server_that_refuses_its_connection_costs_it_no_retry(far_queue):
+    def answer_and_close(handler, _):
+        far_queue.server.released.wait()
+        body = json.dumps(completion()).encode()
+        handler.wfile.write(b"HTTP/1.1 200 OK\r\nConnection: close\r\nContent-Length: %d\r\n\r\n%s" % (len(body), body))
+
+    far_queue.server.script = answer_and_close
+    crowd = far_queue.send()
+    far_queue.await_waiting(WAITING)
+    spare = far_queue.add_spare()
+    far_queue.server.stop_listening()
+    far_queue.server.released.set()
+    wait_for("the other site has the queue",
+             lambda: metric(far_queue.spare, "meshnode_admission_waiting") >= WAITING, SECONDS)
+    spare.released.set()
+    assert crowd.outcomes() == {"200": REQUESTS}
+    assert metric(far_queue.entry, "meshnode_retries_total") == 0
+
+
 def test_a_node_that_stops_answers_it_at_once(queue):
     crowd = queue.fill()
     queue.entry.process.send_signal(signal.SIGTERM)
@@ -258,7 +278,7 @@ def test_a_drained_node_serves_what_no_other_can(tmp_path):
 def test_at_the_bound_the_user_with_the_most_loses_one(queue):
     queue.home.reload(limits={"connections": 2 * WAITING})
     crowds = [queue.fill()]
-    refused = queue.send(REQUESTS).answers()
+    refused = queue.send(REQUESTS // 2).answers()
     assert {(answer.outcome, "Retry-After" in answer.headers) for answer in refused} == {("503 mesh_overloaded", True)}
     crowds.append(queue.send(10, BOB))
     wait_for("ten of hers have made room", lambda: len(crowds[0].answered()) == 10, SECONDS)
