@@ -295,6 +295,12 @@ def test_a_budget_is_spent_only_when_its_tokens_are_used(tmp_path, server, windo
         def ask(turn):
             return site.nodes[turn % 3].ask(max_tokens=1200)
 
+        def counts_both_others(node):
+            saved = state_of(node) / "quotas.json"
+            return saved.exists() and len(json.loads(saved.read_text())["members"]) == 2
+
+        # A replica that joins after the day's first request has no share of that day.
+        wait_for("the replicas count each other", lambda: all(map(counts_both_others, site.nodes)), SECONDS)
         wait_for("the replicas have their shares", lambda: ask(0).is_success, SECONDS)
         with concurrent.futures.ThreadPoolExecutor() as users:
             assert {answer.status_code for answer in users.map(ask, range(3))} == {200}
