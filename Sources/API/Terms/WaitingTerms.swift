@@ -30,7 +30,22 @@ extension NodeAPI: TermsChecker {
             _ = try project(under: RequestTerms(caller, conditions ?? RequestConditions()))
             request.needs.user = current
             return nil
-        } catch { return RoutingFailure(refusing: error) }
+        } catch {
+            guard let block = withdrawal(of: user, key: request.key) else { return RoutingFailure(refusing: error) }
+            return RoutingFailure(block, at: meshState.me)
+        }
+    }
+
+    /// The block with which a purge, a removal or a revocation ends requests. It may reach a worker after the credential has gone, and the
+    /// client's error must not depend on that.
+    private func withdrawal(of user: RequestUser, key: String?) -> Block? {
+        let now = wallSeconds()
+        if let block = meshState.blocks.current?.user(of: user, nowSeconds: now) { return block }
+        guard let keys else { return nil }
+        let identity = user.identity
+        if identity.localUserID != nil, keys.currentToken(of: identity) == nil { return .removal(of: identity) }
+        if let key, case .unknown = keys.identify(id: key, nowSeconds: now) { return .revocation(ofKey: key) }
+        return nil
     }
 }
 

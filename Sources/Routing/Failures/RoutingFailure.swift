@@ -165,7 +165,7 @@ extension BlockKind {
 
 extension RoutingFailure {
     /// The failure of a request that a block ends before its first response byte.
-    init(_ block: Block, at me: NodeID) {
+    package init(_ block: Block, at me: NodeID) {
         self.init(block.kind.failure, status: block.kind == .peer ? 503 : 403, block.message(at: me))
     }
 }

@@ -28,14 +28,12 @@ extension MeshState {
 
     /// Ends a worker's in-flight requests of a user who has been removed, as a block would.
     public func endRequests(of user: UserIdentity, on worker: WorkerContext) async {
-        let block = Block(id: "of a removed user", kind: .user, subject: user.subject, reason: "", by: "", at: 0)
-        await endRequests(matching: BlockSet([block]), on: worker)
+        await endRequests(matching: BlockSet([.removal(of: user)]), on: worker)
     }
 
     /// Ends a worker's queued requests of an API key that has been revoked.
     public func endQueuedRequests(ofKey id: String, on worker: WorkerContext) async {
-        let block = Block(id: "of a revoked key", kind: .key, subject: id, reason: "", by: "", at: 0)
-        await endRequests(matching: BlockSet([block]), on: worker, onlyQueued: true)
+        await endRequests(matching: BlockSet([.revocation(ofKey: id)]), on: worker, onlyQueued: true)
     }
 
     private func endRequests(matching blocks: BlockSet, on worker: WorkerContext, onlyQueued: Bool = false) async {
@@ -62,6 +60,17 @@ extension MeshState {
 
     /// Grace period for a request to end by itself. With the abort that follows, it stays below the 5 s that operators are promised.
     private static let gracePeriodNanoseconds: UInt64 = 4_000_000_000
+}
+
+/// Blocks that are never set. They end the requests of a credential that is gone.
+extension Block {
+    package static func removal(of user: UserIdentity) -> Block {
+        Block(id: "of a removed user", kind: .user, subject: user.subject, reason: "", by: "", at: 0)
+    }
+
+    package static func revocation(ofKey id: String) -> Block {
+        Block(id: "of a revoked key", kind: .key, subject: id, reason: "", by: "", at: 0)
+    }
 }
 
 extension BlockSet {

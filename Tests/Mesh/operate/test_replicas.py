@@ -126,13 +126,6 @@ def full_disk(node):
     resource.prlimit(node.process.pid, resource.RLIMIT_FSIZE, before)
 
 
-@contextlib.contextmanager
-def unwritable(database):
-    with contextlib.closing(sqlite3.connect(database, isolation_level=None, timeout=SECONDS)) as connection:
-        connection.execute("BEGIN IMMEDIATE")
-        yield
-
-
 @pytest.mark.parametrize("side", ["sender", "receiver"])
 @pytest.mark.parametrize("withdrawal", ["revocation", "removal", "block", "logout"])
 def test_a_withdrawal_holds_everywhere_while_a_disk_is_full(site, withdrawal, side):
@@ -171,7 +164,7 @@ def test_access_that_was_withdrawn_on_a_failing_disk_ends_everywhere_once_that_i
     def is_refused(node):
         return node.ask(headers=bearer(key)).status_code in (401, 403)
 
-    with unwritable(state_of(first) / database):
+    with first.unwritable(database):
         assert first.client.request(method, path, json=body, headers=OPERATOR).status_code == 503
         assert is_refused(first)
     wait_for("the other replica refuses the key", lambda: is_refused(second), SECONDS)

@@ -176,6 +176,25 @@ def test_a_block_ends_it(queue):
     queue.await_waiting(0)
 
 
+@pytest.mark.parametrize(("command", "database", "outcome"), [
+    (["keys", "revoke"], "keys.db", "403 key_blocked"),
+    (["users", "remove"], "users.db", "403 user_blocked"),
+], ids=["a key", "a person"])
+def test_its_error_is_the_same_if_a_withdrawal_is_slow_to_be_saved(queue, command, database, outcome):
+    node = queue.entry
+    key = node.command("users", "add", "carol", "--key").stdout.strip()
+    [listed] = node.read("/v1/keys?all=true")["data"]
+    others = queue.send(SLOTS, BOB)
+    wait_for("the slots are taken", lambda: len(queue.server.held) == SLOTS, SECONDS)
+    crowd = queue.send(WAITING, key)
+    queue.await_waiting(WAITING)
+    with node.unwritable(database):
+        node.command(*command, listed["id"] if "keys" in command else "carol")
+        assert crowd.outcomes() == {outcome: WAITING}
+    queue.server.released.set()
+    assert others.outcomes() == {"200": SLOTS}
+
+
 def test_it_goes_to_its_models_new_server(queue):
     crowd = queue.fill()
     new = queue.add_server()

@@ -6,6 +6,7 @@ import itertools
 import json
 import pathlib
 import signal
+import sqlite3
 import subprocess
 import sys
 import threading
@@ -75,6 +76,14 @@ class Node:
         self.process.send_signal(signal.SIGHUP)
         wait_for("the reload", lambda: self.log.count("reloaded") > before, SECONDS)
         assert "not reloaded" not in self.log
+
+    @contextlib.contextmanager
+    def unwritable(self, database: str) -> Iterator[None]:
+        """Holds the write lock of one of its databases, as another program might."""
+        path = pathlib.Path(self.settings["stateDirectory"], database)
+        with contextlib.closing(sqlite3.connect(path, isolation_level=None, timeout=SECONDS)) as connection:
+            connection.execute("BEGIN IMMEDIATE")
+            yield
 
     def read(self, path: str) -> dict:
         return self.client.get(path, headers=OPERATOR).raise_for_status().json()
