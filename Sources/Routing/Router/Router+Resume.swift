@@ -57,6 +57,7 @@ extension Router {
         // A continuation repeats work, so it is charged to the retry budget.
         guard !eligible.candidates.isEmpty, state.retries.take(now: loop.now) else { return .tryAnother }
         progress.attemptPlan = AttemptPlan()
+        progress.unreached = 0
         progress.receipt.startPlan(among: eligible.candidates)
         while loop.now < request.deadline, state.checkBlocks(request) == nil {
             if request.isAbandoned { return .end(.clientGone) }
@@ -72,7 +73,7 @@ extension Router {
             let candidate = eligible.candidates[step.index]
             prepareContinuation(of: partial, at: candidate, request)
             request.attempt.hasAlternative = hasAlternative(
-                request, than: step.index, eligible.candidates, progress.attemptPlan, now: loop.now)
+                request, than: step.index, eligible.candidates, progress, now: loop.now)
             progress.receipt.tries += 1
             progress.receipt.site = candidate.node.siteName
             progress.receipt.reason = .continued

@@ -224,8 +224,7 @@ public final class Router: Sendable {
             candidates: candidates.count, ageSeconds: candidate.load.sample().ageSeconds(now: now))
         request.beginAttempt(at: candidate)
         if let wait = expectation?.wait { request.attempt.expected = (wait.firstTokenSeconds, wait.cachedTokens) }
-        request.attempt.hasAlternative = hasAlternative(
-            request, than: step.index, candidates, progress.attemptPlan, now: now)
+        request.attempt.hasAlternative = hasAlternative(request, than: step.index, candidates, progress, now: now)
         request.attempt.canRetryWithLongerContext =
             request.fallback.hasLongerContext
             || !progress.retriedWithLongerContext && routes.mayHaveLongerContext(than: candidate)
@@ -303,10 +302,13 @@ public final class Router: Sendable {
         return conclude(attempt, at: placement, request, &progress)
     }
 
-    /// Whether a request has another candidate to fail over to, and is not waiting for this one to start.
+    /// Whether a request has another candidate to fail over to, and is not waiting for this one to start. One that it could not reach
+    /// under an earlier plan is no reason to give up on this one.
     func hasAlternative(
-        _ request: InferenceRequest, than index: Int, _ candidates: [Candidate], _ attempts: AttemptPlan, now: UInt64
+        _ request: InferenceRequest, than index: Int, _ candidates: [Candidate], _ progress: borrowing RequestProgress,
+        now: UInt64
     ) -> Bool {
+        let attempts = progress.attemptPlan
         let variant = candidates[index].variant
         guard variant.state == .running,
             // A peer's first task may have to wait for a cluster node.
@@ -315,8 +317,9 @@ public final class Router: Sendable {
             attempts.failures < attempts.limits.failovers, request.history.attemptsLeft > 1
         else { return false }
         if request.fallback.hasRunningMember, request.inFlight.parts.isEmpty { return true }
+        let lost = attempts.failed | progress.unreached
         return candidates.indices.contains { other in
-            other != index && attempts.failed & (1 << UInt64(other)) == 0
+            other != index && lost & (1 << UInt64(other)) == 0
                 && state.choice.exclusion(of: candidates[other], for: request.needs, now: now) == nil
         }
     }

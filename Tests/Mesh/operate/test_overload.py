@@ -2,8 +2,6 @@
 
 import contextlib
 import json
-import pathlib
-import signal
 import socket
 import ssl
 import struct
@@ -150,18 +148,6 @@ def client_hello():
     return sent.read()
 
 
-@contextlib.contextmanager
-def paused(node):
-    node.process.send_signal(signal.SIGSTOP)
-    try:
-        threads = pathlib.Path(f"/proc/{node.process.pid}/task")
-        wait_for("the node is paused",
-                 lambda: all(") T " in path.read_text() for path in threads.glob("*/stat")), SECONDS)
-        yield
-    finally:
-        node.process.send_signal(signal.SIGCONT)
-
-
 def begin_handshakes(sites, node):
     hello = client_hello()
     clients = [connect(sites, node, "mesh") for _ in range(BURST)]
@@ -194,7 +180,7 @@ def ask_health(client):
 def test_an_established_connection_goes_before_handshakes_that_came_earlier(sites):
     node = sites.add("gpu", "n1", loops=1)
     client = established(sites, node)
-    with paused(node):
+    with node.paused():
         newcomers = begin_handshakes(sites, node)
         ask_health(client)
     moment = answered_at(client)
@@ -207,11 +193,11 @@ def test_a_backlog_of_handshakes_whose_clients_have_left_is_shed(sites):
 
     def sheds():
         """Not if the node has worked the backlog off before its second pause."""
-        with paused(node):
+        with node.paused():
             newcomers = begin_handshakes(sites, node)
             ask_health(client)
         client.recv(65536)
-        with paused(node):
+        with node.paused():
             for newcomer in newcomers:
                 newcomer.close()
             time.sleep(MAX_FAIR_WAIT_SECONDS)

@@ -4,6 +4,7 @@ import collections
 import json
 import resource
 import signal
+import time
 
 import pytest
 
@@ -12,10 +13,12 @@ from testkit.inference.server_stand_in import CONTEXT_TOKENS, USAGE, completion
 from testkit.processes import wait_for
 from testkit.rigs.fixed_sites import metric
 from testkit.rigs.job_sites import OPERATOR, SECONDS
-from testkit.rigs.long_queue import ALICE, BOB, REQUESTS, SLOTS, WAITING, LongQueue, tokens
+from testkit.rigs.long_queue import ALICE, BOB, REQUESTS, SLOTS, WAITING, Crowd, LongQueue, tokens
 
 ANSWER_TOKENS = sum(USAGE.values())
 BUDGET = 100_000
+#: A node that has stood still for so long blames no other for a lost connection.
+STALL_SECONDS = 1
 
 
 @pytest.fixture(params=["at the entry", "at another site", "streams at another site"])
@@ -231,8 +234,8 @@ def test_it_goes_on_elsewhere_without_a_retry(tmp_path, end, is_stream):
         crowd = queue.fill()
         spare = queue.add_spare()
         ENDS[end](queue)
-        wait_for("the other site has the queue",
-                 lambda: metric(queue.spare, "meshnode_admission_waiting") >= WAITING, SECONDS)
+        running_at_home = SLOTS if end in ("its node stops", "its node is drained") else 0
+        wait_for("the other site has them all", lambda: queue.waiting_at_spare() == REQUESTS - running_at_home, SECONDS)
         spare.released.set()
         queue.server.released.set()
         assert crowd.outcomes() == {"200": REQUESTS}
@@ -251,11 +254,35 @@ def test_a_server_that_refuses_its_connection_costs_it_no_retry(far_queue):
     spare = far_queue.add_spare()
     far_queue.server.stop_listening()
     far_queue.server.released.set()
-    wait_for("the other site has the queue",
-             lambda: metric(far_queue.spare, "meshnode_admission_waiting") >= WAITING, SECONDS)
+    wait_for("the other site has them all",
+             lambda: far_queue.waiting_at_spare() == REQUESTS - len(far_queue.server.generated), SECONDS)
     spare.released.set()
     assert crowd.outcomes() == {"200": REQUESTS}
     assert metric(far_queue.entry, "meshnode_retries_total") == 0
+
+
+def test_it_does_not_leave_a_slow_site_for_the_one_that_has_died(far_queue):
+    entry = far_queue.entry
+    # With one loop, a request finds the open connections. With slow probes, gossip gives no verdict on either site.
+    entry.restart(loops=1, gossip={"probeTimeoutSeconds": 60})
+    far_queue.await_offer("home")
+    assert asks_idle_model(far_queue, ALICE)
+    far_queue.enter_context(Crowd(far_queue.home, SLOTS, BOB))
+    wait_for("the slots are taken", lambda: len(far_queue.server.held) == SLOTS, SECONDS)
+    # An interactive request would move to the new site by itself.
+    crowd = far_queue.send(1, service_tier="flex")
+    far_queue.await_waiting(1)
+    spare = far_queue.add_spare()
+    entry.ask(name="idle", headers={"Mesh-Site": "spare"}).raise_for_status()
+    with entry.paused():
+        time.sleep(STALL_SECONDS)
+    with far_queue.spare.paused():
+        far_queue.home.kill()
+        wait_for("the loss is noticed", lambda: metric(entry, "meshnode_stale_retries_total"), SECONDS)
+        wait_for("it waits for a new connection",
+                 lambda: crowd.answered() or metric(entry, "meshnode_requests_waiting"), SECONDS)
+    spare.released.set()
+    assert crowd.outcomes() == {"200": 1}
 
 
 def test_a_node_that_stops_answers_it_at_once(queue):

@@ -78,6 +78,17 @@ class Node:
         assert "not reloaded" not in self.log
 
     @contextlib.contextmanager
+    def paused(self) -> Iterator[None]:
+        self.process.send_signal(signal.SIGSTOP)
+        try:
+            threads = pathlib.Path(f"/proc/{self.process.pid}/task")
+            wait_for("the node is paused",
+                     lambda: all(") T " in path.read_text() for path in threads.glob("*/stat")), SECONDS)
+            yield
+        finally:
+            self.process.send_signal(signal.SIGCONT)
+
+    @contextlib.contextmanager
     def unwritable(self, database: str) -> Iterator[None]:
         """Holds the write lock of one of its databases, as another program might."""
         path = pathlib.Path(self.settings["stateDirectory"], database)

@@ -154,12 +154,20 @@ class LongQueue(Sites):
     def add_spare(self) -> HeldServer:
         """Another site with the model. Its slots are taken, so that hardly a request leaves for it by itself."""
         server = self.add_server()
-        node = self.add_site("spare", [fixed_model([server], SLOTS)])
+        node = self.add_site("spare", self.models(server))
         self.enter_context(Crowd(node, SLOTS + 1, BOB, {"Mesh-Site": "spare"}))
         wait_for("the spare site is full", lambda: metric(node, "meshnode_admission_waiting") >= 1, SECONDS)
         self.await_offer("spare")
         self.spare = node
         return server
+
+    def waiting_at_spare(self) -> int:
+        """Without that site's own request.
+
+        Release its server only once all have arrived. The site takes the time of holding for its model's speed,
+        and would refuse a latecomer because the queue is too long.
+        """
+        return metric(self.spare, "meshnode_admission_waiting") - 1
 
     def send(self, count: int = REQUESTS, token: str = ALICE, **fields: object) -> Crowd:
         return self.enter_context(Crowd(self.entry, count, token, stream=self.is_stream, **fields))
