@@ -92,11 +92,24 @@ extension AccessCapability {
 
     private func removeUser(_ call: HTTPCall) async throws(APIError) {
         let name = call.route?.argument(in: call.path) ?? ""
-        guard let user = try await users.remove(name) else { throw noUser(name) }
+        guard let user = try await remove(name) else { throw noUser(name) }
         let keys = access.keys.list(of: user.identity.subject)
         await endWork(of: user, by: call.actor)
         let away = await api.shareChanges()
         await call.respond(Replicated(UserRemoval(name: user.name, revokedKeys: keys.count), away: away))
+    }
+
+    /// A removal that cannot be saved locks the user out nonetheless, so their requests end.
+    private func remove(_ name: String) async throws(APIError) -> LocalUser? {
+        let known = try users.user(meantBy: name)
+        do throws(APIError) { return try await users.remove(name) } catch {
+            if let known { endRequests(of: known.identity) }
+            throw error
+        }
+    }
+
+    private func endRequests(of identity: UserIdentity) {
+        for worker in workers { worker.spawn { await meshState.endRequests(of: identity, on: $0) } }
     }
 
     /// Records that a user was removed, and ends their batches, requests and keys.
@@ -104,7 +117,7 @@ extension AccessCapability {
         let identity = user.identity
         audit.record(.operator, actor: actor, subject: "user \(user.name)", detail: "removed, as \(identity.subject)")
         for end in api.registry.current.userRemovals { await end(identity.subject) }
-        for worker in workers { worker.spawn { await meshState.endRequests(of: identity, on: $0) } }
+        endRequests(of: identity)
         // A key without an owner is refused, even if its revocation cannot be saved.
         for key in access.keys.list(of: identity.subject) { _ = try? await access.keys.revoke(key.id, of: nil) }
     }

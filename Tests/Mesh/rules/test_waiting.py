@@ -1,4 +1,4 @@
-"""A waiting request has used nothing, is checked again, and is never lost. Each test has a queue of hundreds."""
+"""A waiting request has used nothing, is checked again, and is never lost. Most tests have a queue of hundreds."""
 
 import collections
 import json
@@ -196,6 +196,14 @@ def test_its_error_is_the_same_if_a_withdrawal_is_slow_to_be_saved(queue, comman
         assert crowd.outcomes() == {outcome: WAITING}
     queue.server.released.set()
     assert others.outcomes() == {"200": SLOTS}
+
+
+def test_a_removal_that_cannot_be_saved_ends_running_requests_too(far_queue):
+    node = far_queue.entry
+    crowd = far_queue.fill(node.command("users", "add", "carol", "--key").stdout.strip())
+    with node.unwritable("users.db"):
+        assert "locked out" in node.command("users", "remove", "carol").stderr
+        assert crowd.outcomes() == {"403 user_blocked": REQUESTS}
 
 
 def test_it_goes_to_its_models_new_server(queue):
