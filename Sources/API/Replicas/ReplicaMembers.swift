@@ -28,6 +28,8 @@ package struct ReplicaMembers: Sendable {
         package var differsSince: UInt64?
         /// The sequence number up to which it has this node's own changes.
         var pushed: Int64?
+        /// Whether a visit has succeeded since it was last away.
+        fileprivate(set) var isMet = false
 
         package var isPresent: Bool { failedVisits < ReplicaMembers.maxFailedVisits }
     }
@@ -43,6 +45,7 @@ package struct ReplicaMembers: Sendable {
     package private(set) var strangers: Set<NodeID> = []
 
     package var present: [NodeID] { byNode.filter(\.value.isPresent).keys.sorted() }
+    package var away: [NodeID] { byNode.filter { !$0.value.isPresent }.keys.sorted() }
 
     mutating func remember(_ node: NodeID, seenAt: UInt64) {
         if byNode[node] == nil { byNode[node] = Member(seenAt: seenAt, failedVisits: Self.maxFailedVisits) }
@@ -59,6 +62,7 @@ package struct ReplicaMembers: Sendable {
         onHeard(from: node)
         let differsSince = byNode[node]?.differsSince ?? mesh_monotonic_ns()
         byNode[node]?.status = status
+        byNode[node]?.isMet = true
         byNode[node]?.differsSince = agrees ? nil : differsSince
     }
 
@@ -87,6 +91,7 @@ package struct ReplicaMembers: Sendable {
         member.failure = reason
         member.failedVisits += 1
         member.differsSince = nil
+        if !member.isPresent { member.isMet = false }
         let isRetired = !member.isPresent && Retention.seconds(wallSeconds()) > member.seenAt + Self.retiredSeconds
         byNode[node] = isRetired ? nil : member
     }

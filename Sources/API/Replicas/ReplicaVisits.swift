@@ -108,9 +108,12 @@ package final class ReplicaVisits: Sendable {
             let agrees = await replicas.records.summary.digest == status.digest
             let isNew = replicas.members.withLock { members in
                 defer { members.onStatus(status, of: node, agrees: agrees) }
-                return !wasPresent || members.byNode[node]?.status == nil
+                return members.byNode[node]?.isMet != true
             }
-            if isNew { log.info("a replica is present: node=\(node)") }
+            if isNew {
+                log.info("a replica is present: node=\(node)")
+                for meet in replicas.registry.current.meetings { await meet(node) }
+            }
             if !agrees { _ = await replicas.sync.pull(from: replicas.peer(node)) }
         case .failure(let failure): onFailure(failure, of: node, wasPresent: wasPresent, replicas)
         }

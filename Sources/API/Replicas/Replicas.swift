@@ -159,6 +159,9 @@ package final class Replicas: Sendable {
 
 /// A node that is no replica has nobody to tell or to ask.
 extension NodeAPI {
+    /// The replicas that have stopped answering, as `site/node`.
+    package var replicasAway: [String] { replicas?.members.withLock { $0.away }.map { "\($0)" } ?? [] }
+
     /// See `Replicas.shareChanges`.
     @discardableResult
     package func shareChanges() async -> [String] { await replicas?.shareChanges() ?? [] }

@@ -202,9 +202,7 @@ extension AccessCapability {
         listed.project = key.limits.project
         listed.networks = key.limits.networks
         listed.tokensPerDay = key.limits.tokensPerDay
-        // A replica knows only its own part of that count.
-        let limit = api.replicas == nil ? key.limits.tokensPerDay : nil
-        let spent = limit.flatMap {
+        let spent = key.limits.tokensPerDay.flatMap {
             meshState.quotas?.spentToday(byKey: key.id, of: $0, now: mesh_realtime_ns() / 1_000_000)
         }
         listed.tokensToday = spent ?? tokensToday

@@ -22,7 +22,7 @@ extension AccessCapability {
     func keyUses(of subject: String?) async -> [String: KeyUse] {
         let used = access.keys.list(of: subject).filter { $0.used.lastUsedAt > 0 }
         let hasUnlimitedUse = used.contains { $0.limits.tokensPerDay == nil }
-        let tokens = hasUnlimitedUse || api.replicas != nil ? await api.registry.current.tokensTodayByKey() : [:]
+        let tokens = hasUnlimitedUse ? await api.registry.current.tokensTodayByKey() : [:]
         let uses = used.map { ($0.id, KeyUse(lastUsedAt: $0.used.lastUsedAt, tokensToday: tokens[$0.id] ?? 0)) }
         return Dictionary(uses) { first, _ in first }
     }

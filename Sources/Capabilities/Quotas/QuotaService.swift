@@ -40,11 +40,12 @@ package actor QuotaService {
         self.loop = loop
         file = QuotaFile(directory: configuration.stateDirectory, log: log)
         var snapshot = file.load()
-        var settings = Gossip.QuotaSettings()
-        settings.isReplica = configuration.siteSecretFile != nil
+        let me = NodeID(site: configuration.site, node: configuration.node)
+        snapshot?.dissolveShares(
+            of: me, sharedRules: Set(configuration.quotas.filter(\.isShared).map(\.name)),
+            peerRules: Set(configuration.quotas.filter(\.isForPeers).map(\.name)))
         ledger = QuotaLedger(
-            me: NodeID(site: configuration.site, node: configuration.node), isAlone: configuration.seeds.isEmpty,
-            settings: settings, memory: snapshot)
+            me: me, isAlone: configuration.seeds.isEmpty, memory: snapshot, isReplica: configuration.siteSecretFile != nil)
         guard snapshot?.isComplete == true else { return }
         // The saved state is no longer final.
         snapshot?.isComplete = false
@@ -151,5 +152,6 @@ extension QuotaSnapshot {
             || !members.elementsEqual(
                 other.members, by: { $0.node == $1.node && $0.countsUs == $1.countsUs && $0.without == $1.without })
             || Set(counts) != Set(other.counts) || Set(months ?? []) != Set(other.months ?? [])
+            || Set(replicas ?? []) != Set(other.replicas ?? [])
     }
 }

@@ -27,8 +27,8 @@ package struct QuotasCapability: Capability {
             .init(
                 .mesh, "Quota usage, fullest first",
                 text:
-                    "Lists up to 500 quotas that this node has used, lent or borrowed in the current minute, day or month.",
-                response: .of(QuotaList.self)))
+                    "Lists up to 500 quotas that were used, lent or borrowed in the current minute, day or month.",
+                response: .of(Replicated<QuotaList>.self)))
         registry.route(
             "ownQuotas", .get, "/v1/quotas", role: .user, handler: showOwnQuotas,
             .init(
@@ -36,36 +36,50 @@ package struct QuotasCapability: Capability {
                 text: "`window` is null for a limit on concurrent requests, and `rule` for a key's own limit.",
                 response: .of(OwnQuotas.self)))
         registry.peerRoutes += [service.route(node.trust), service.ledger.monthRoute]
-        registry.replicas.answer(Self.inFlight) { query, _ in meshState.quotas?.answer(query) }
-        registry.replicas.answer(Self.part) { quota, _ in meshState.quotas?.part(of: quota) }
         registry.metrics.append(addMetrics)
+        if let counts = meshState.quotas?.replicas { share(counts, in: &registry.replicas) }
     }
 
     /// A request waits for the answers, and goes on without those that are late.
     private static let inFlight = ReplicaQuestion<InFlightQuery, Int>("inFlight", timeoutSeconds: 1)
-    private static let part = ReplicaQuestion<Quota, QuotaPart>("quotaPart", timeoutSeconds: 1)
+    private static let counts = ReplicaQuestion<ReplicaQuotas.Question, ReplicaQuotas.Answer>("quotas", timeoutSeconds: 1)
+    private static let allCounts = ReplicaQuestion<Bool, ReplicaQuotas.Answer>("allQuotas", timeoutSeconds: 20)
 
-    package func start() {
-        service.start(mesh, meshState, node.trust)
+    private func share(_ counts: ReplicaQuotas, in registry: inout ReplicaRegistry) {
         let api = api
-        meshState.quotas?.connect(
-            QuotaReplicas { query in
+        registry.answer(Self.inFlight) { query, _ in meshState.quotas?.answer(query) }
+        registry.answer(Self.counts) { question, node in counts.answer(question, from: node) }
+        registry.answer(Self.allCounts) { _, _ in counts.allCounts }
+        registry.meetings.append { node in
+            if let answer = await api.replicas?.ask(node, Self.allCounts, true) { counts.catchUp(with: answer, of: node) }
+        }
+        counts.connect(
+            ReplicaQuotas.Link {
+                api.replicas?.members.withLock { $0.present } ?? []
+            } exchange: { question in
+                await api.askReplicas(Self.counts, question).answers
+            } countInFlight: { query in
                 await api.askReplicas(Self.inFlight, query).answers.reduce(0) { $0 + Int(UInt32(clamping: $1.answer)) }
-            } parts: { quota in
-                await api.askReplicas(Self.part, quota).answers.map(\.answer)
             })
     }
 
+    package func start() { service.start(mesh, meshState, node.trust) }
+
     package func prepareReload(_ next: NodeConfiguration) -> () -> Void { { meshState.quotas?.replace(with: next.quotas) } }
 
-    package func stop() { service.end() }
+    package func stop() {
+        if let replicas = meshState.quotas?.replicas { Blocking.run { await replicas.refresh() } }
+        service.end()
+    }
 
     /// Maximum number of quotas in one response.
     private static let maxQuotas = 500
 
-    /// `GET /mesh/quotas`: quota usage at this node, fullest first.
+    /// `GET /mesh/quotas`: quota usage at this node and its replicas, fullest first.
     private func showQuotas(_ call: HTTPCall) async {
-        await call.respond(QuotaList(quotas: service.ledger.reports(atMost: Self.maxQuotas).map(describe)))
+        await meshState.quotas?.replicas?.refresh(service.ledger.reports(atMost: Self.maxQuotas).map(\.count.quota))
+        let list = QuotaList(quotas: service.ledger.reports(atMost: Self.maxQuotas).map(describe))
+        await call.respond(Replicated(list, away: api.replicasAway))
     }
 
     /// The name of a user who is counted by an identifier.

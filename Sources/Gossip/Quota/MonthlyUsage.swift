@@ -55,6 +55,9 @@ public struct MonthlyUsage: Codable, Sendable, Hashable {
 
     public static func isPartOfMonth(_ key: QuotaKey) -> Bool { key.window == .day && key.rule.contains(dayMark) }
 
+    /// The name of a key's rule in the configuration.
+    static func rule(of key: QuotaKey) -> String { String(key.rule.prefix { $0 != " " }) }
+
     public var todaysLimit: Int { max(0, others.reduce(limit - own.earlier) { $0 - $1.tally.on(day).earlier }) }
 
     /// What no node has used, as far as this one knows.

@@ -12,51 +12,6 @@ public struct Quota: Hashable, Codable, Sendable {
     }
 }
 
-/// A limit that one node enforces on its own.
-public struct LocalQuota: Sendable {
-    private var account: QuotaAccount
-
-    /// - Parameter wall: milliseconds since 1970, here and in all methods.
-    public init(_ key: QuotaKey, wall: UInt64) {
-        account = QuotaAccount(Quota(key: key, limit: 0, isShared: false), now: wall)
-    }
-
-    public mutating func take(_ amount: Int, limit: Int, wall: UInt64) -> QuotaDecision {
-        update(limit, wall)
-        return account.take(QuotaAccount.clamped(amount))
-            ? .taken(account.status(now: wall)) : .refused(account.status(now: wall))
-    }
-
-    /// Adjusts the amount taken at `moment`. Has no effect if that window has ended.
-    public mutating func settle(_ difference: Int, takenAt moment: UInt64) { account.settle(difference, takenAt: moment) }
-
-    public mutating func status(limit: Int, wall: UInt64) -> QuotaStatus {
-        update(limit, wall)
-        return account.status(now: wall)
-    }
-
-    public func isOver(wall: UInt64) -> Bool { account.isOver(now: wall) }
-
-    /// The current usage; nil if nothing counts in the current window.
-    public func report(wall: UInt64) -> QuotaReport? { QuotaReport(account, wall: wall) }
-
-    /// What to save of the windows that had not ended at `certain`.
-    public func counts(since certain: UInt64, wall: UInt64) -> [QuotaSnapshot.Count] {
-        account.counts(since: certain, now: wall)
-    }
-
-    /// - Parameter wall: when the count was saved.
-    public mutating func remember(_ count: QuotaSnapshot.Count, wall: UInt64) {
-        update(count.quota.limit, wall)
-        account.restore(count)
-    }
-
-    private mutating func update(_ limit: Int, _ wall: UInt64) {
-        account.update(limit: limit, now: wall)
-        if account.membershipVersion == 0 { account.setShare(account.quota.limit, membershipVersion: 1) }
-    }
-}
-
 /// Identifies the counter for a limit.
 public struct QuotaKey: Hashable, Codable, Sendable {
     public enum Unit: String, Codable, Sendable, CaseIterable { case requests, tokens }
@@ -109,10 +64,6 @@ public struct QuotaKey: Hashable, Codable, Sendable {
     static let maxTextBytes = 1024
 
     var isSendable: Bool { rule.utf8.count + subject.utf8.count + (site?.utf8.count ?? 0) <= Self.maxTextBytes }
-
-    /// Whether its nodes give each other whatever they have not used, even what they have borrowed. They trust each other, as one site's.
-    /// A minute's leases end too soon for that to matter.
-    var isPooled: Bool { site != nil && window == .day }
 
     /// Whether the key belongs to one person or program, which is active at few sites.
     var isPersonal: Bool { subject.hasPrefix("user:") || subject.hasPrefix("key:") }
@@ -173,12 +124,10 @@ public struct QuotaStatus: Sendable, Equatable {
 }
 
 /// One node's part of a shared limit.
-public struct QuotaPart: Codable, Sendable, Equatable {
+public struct QuotaPart: Sendable {
     /// Of the whole window. For a month, this is what the earlier days have left.
     public var limit: Int
     public var taken: Int
-    /// What it can take without asking others. Negative if it has taken more.
-    public var available: Int
 }
 
 /// The result of taking from a limit.
@@ -199,14 +148,15 @@ public struct QuotaReport: Sendable, Equatable {
 
     /// Returns nil if the account's window has ended or nothing was taken, lent or borrowed.
     init?(_ account: QuotaAccount, wall: UInt64) {
-        guard !account.isOver(now: wall), account.taken + account.lent + account.lentAhead + account.borrowed > 0 else {
+        guard !account.isOver(now: wall), account.takenAtSite + account.lent + account.lentAhead + account.borrowed > 0 else {
             return nil
         }
         status = account.status(now: wall)
         count = account.snapshot
+        count.taken = account.takenAtSite
     }
 
-    /// The fraction of the limit taken at this node.
+    /// The fraction of the limit taken at this node and its replicas.
     public var fullness: Double { Double(count.taken) / Double(max(1, count.quota.limit)) }
 }
 
@@ -234,8 +184,6 @@ public struct QuotaSettings: Equatable, Sendable {
     @Limited(1...1_000_000) public var maxWaiting = 16_384
     /// Maximum keys tracked at once.
     @Limited(16...16_777_216) public var maxKeys = 131_072
-    /// Whether the site's own limits must stay usable here without its other nodes, even if that exceeds them by a share.
-    public var isReplica = false
 
     var clockMilliseconds: UInt64 { UInt64(clockSeconds * 1000) }
 }

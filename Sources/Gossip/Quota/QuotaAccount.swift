@@ -4,8 +4,6 @@ struct QuotaAccount: Sendable {
     static let maxAmount = 1 << 50
     /// An exhausted lender is asked again after the window length divided by this, or after a minute at most.
     private static let retryDivisor: UInt64 = 12
-    /// The same for a lender of a pooled limit, which may have more whenever one of its requests ends.
-    private static let pooledRetryMilliseconds: UInt64 = 1000
     /// Borrow ahead by the expected use in one window divided by this.
     private static let borrowAheadDivisor = 30.0
     /// A node keeps its share divided by this, or its expected need if that is larger, and may lend the rest.
@@ -33,8 +31,8 @@ struct QuotaAccount: Sendable {
     private var takenIn: UInt64?
     private(set) var lenders: [QuotaLender] = []
     private(set) var borrowed = 0
-    /// What a replica may use without a share or a lease.
-    var emergencyShare = 0
+    /// What the node's replicas have taken of a limit that is not shared.
+    var takenByReplicas = 0
     private(set) var lent = 0
     /// The amount lent from the next window, to nodes whose clocks are already in it.
     private(set) var lentAhead = 0
@@ -58,12 +56,10 @@ struct QuotaAccount: Sendable {
     /// Decays a past need by half per window.
     static func decayed(_ need: Int, windows: UInt64) -> Int { need >> Int(min(windows, 63)) }
 
-    var available: Int { max(share + borrowed, emergencyShare) - lent - taken }
+    var available: Int { share + borrowed - lent - takenAtSite }
+    var takenAtSite: Int { taken + takenByReplicas }
     private var use: LeftWindows.Use { LeftWindows.Use(window: window, taken: taken, lent: lent, borrowed: borrowed) }
-    private var isPooled: Bool { quota.key.isPooled }
-    private var retryMilliseconds: UInt64 {
-        isPooled ? Self.pooledRetryMilliseconds : min(windowMilliseconds / Self.retryDivisor, 60_000)
-    }
+    private var retryMilliseconds: UInt64 { min(windowMilliseconds / Self.retryDivisor, 60_000) }
 
     /// Advances the time and applies a changed limit.
     mutating func update(limit: Int, now: UInt64) {
@@ -72,7 +68,6 @@ struct QuotaAccount: Sendable {
             quota.limit = limit
             isLimitNew = true
             debt = 0
-            emergencyShare = 0
             membershipVersion = 0
         }
         guard quota.key.window.hasLeft(window, at: now) else { return }
@@ -90,7 +85,6 @@ struct QuotaAccount: Sendable {
         borrowed = known.borrowed
         lent = known.lent + (isNext ? lentAhead : 0)
         (lentAhead, exhaustedUntil, membershipVersion) = (0, 0, 0)
-        emergencyShare = 0
         lenders.removeAll(keepingCapacity: true)
         window = current
     }
@@ -101,7 +95,7 @@ struct QuotaAccount: Sendable {
         // The membership changed, so there may be new lenders.
         exhaustedUntil = 0
         // A borrower may have named any limit; that must not make our balance negative.
-        if isLimitNew, !isPooled {
+        if isLimitNew {
             let maximum = share - share / Self.reserveDivisor
             (lent, lentAhead) = (min(lent, maximum), min(lentAhead, maximum))
         }
@@ -122,14 +116,15 @@ struct QuotaAccount: Sendable {
         guard quota.key.window.number(at: moment) == window else { return }
         let bounded = min(max(difference, -Self.maxAmount), Self.maxAmount)
         taken = Self.clamped(taken + bounded)
-        if quota.key.window == .minute { debt = max(min(debt + bounded, taken - quota.limit), 0) }
+        if quota.key.window == .minute { debt = max(min(debt + bounded, takenAtSite - quota.limit), 0) }
     }
 
     func status(now: UInt64) -> QuotaStatus {
-        let end = quota.key.window.start(of: window &+ 1 &+ UInt64(debt / max(quota.limit, 1)))
+        // The excess of a minute may be another replica's debt.
+        let owed = takenByReplicas > 0 && quota.key.window == .minute ? max(takenAtSite - quota.limit, 0) : debt
+        let end = quota.key.window.start(of: window &+ 1 &+ UInt64(owed / max(quota.limit, 1)))
         // Count what other nodes could still lend, unless they are known to be exhausted.
-        let elsewhere = isPooled ? max(lent - borrowed, 0) : lent
-        let maximum = now < exhaustedUntil ? available : max(available, quota.limit - taken - elsewhere)
+        let maximum = now < exhaustedUntil ? available : max(available, quota.limit - takenAtSite - lent)
         return QuotaStatus(
             limit: quota.limit, remaining: max(0, maximum), resetSeconds: end > now ? Double(end - now) / 1000 : 0)
     }
@@ -147,8 +142,7 @@ struct QuotaAccount: Sendable {
     /// The most that a lender may still have for us; 0 if it should not be asked now.
     func room(_ node: NodeID, share: Int, now: UInt64) -> Int {
         guard let lender = lenders.first(where: { $0.node == node }) else { return share }
-        guard lender.requested == 0, lender.exhaustedUntil <= now else { return 0 }
-        return isPooled ? share : share - lender.granted
+        return lender.requested == 0 && lender.exhaustedUntil <= now ? share - lender.granted : 0
     }
 
     /// Number of exhausted lenders. The more there are, the more lenders are asked in parallel.
@@ -174,9 +168,7 @@ struct QuotaAccount: Sendable {
     mutating func receive(_ amount: Int, of requested: Int, from node: NodeID, now: UInt64) -> Int {
         guard let index = lenders.firstIndex(where: { $0.node == node }) else { return 0 }
         // A node never holds more than the whole limit, whatever lenders grant.
-        let room = quota.limit - share - borrowed
-        let maximum = isPooled ? room + lent : min(lenders[index].share - lenders[index].granted, room)
-        let taken = max(0, min(amount, maximum))
+        let taken = max(0, min(amount, lenders[index].share - lenders[index].granted, quota.limit - share - borrowed))
         lenders[index].granted += taken
         lenders[index].requested = 0
         if taken < requested { lenders[index].exhaustedUntil = now &+ retryMilliseconds }
@@ -204,11 +196,6 @@ struct QuotaAccount: Sendable {
         let isAhead = window == self.window &+ 1
         guard isAhead || window == self.window else { return 0 }
         let amount = Self.clamped(amount)
-        if isPooled, requester.isOwnSite, !isAhead {
-            let granted = max(min(amount, share + borrowed - lent - taken), 0)
-            lent += granted
-            return granted
-        }
         borrowers.recordDemand(requester.site, wants: amount, isAhead: isAhead)
         let totalShare = isAhead ? next : share
         let fractionLeft = isAhead ? 1 : 1 - elapsed(now: now)

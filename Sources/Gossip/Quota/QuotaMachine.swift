@@ -10,8 +10,6 @@ public struct QuotaMachine: Sendable {
     var accounts = QuotaTable()
     /// The latest windows in which something of our own shares was used.
     var used = QuotaWindows()
-    /// The minutes whose usage was lost in a crash.
-    private var forgottenMinutes: [UInt64] = []
     var now: Instant
     /// The latest minute in which room was made for other sites' keys.
     var lastEvictionMinute: UInt64 = 0
@@ -74,7 +72,7 @@ public struct QuotaMachine: Sendable {
     }
 
     public mutating func part(of key: QuotaKey, limit: Int, wall: UInt64) -> QuotaPart {
-        withAccount(of: key, limit: limit, wall: wall) { QuotaPart(limit: limit, taken: $0.taken, available: $0.available) }
+        withAccount(of: key, limit: limit, wall: wall) { QuotaPart(limit: limit, taken: $0.taken) }
     }
 
     /// Reports for the limits with any amount taken, lent or borrowed. Unordered.
@@ -133,8 +131,6 @@ struct QuotaConversation: Sendable {
     var request: QuotaLoanRequest?
     var isInFlight = false
     var next: [QuotaLoanRequest.Want] = []
-
-    var hasFailed: Bool { request != nil && !isInFlight }
 }
 
 /// A caller waiting for replies from lenders.
@@ -272,23 +268,7 @@ extension QuotaMachine {
             missing -= amount
             requested += 1
         }
-        guard requested == 0 else { return }
-        let emergencyShare = emergencyShare(of: account)
-        accounts.change(key) {
-            $0.emergencyShare = max($0.emergencyShare, emergencyShare)
-            $0.markExhausted(now: wall)
-        }
-    }
-
-    /// A replica that is new, or has crashed, has no share and borrows. It must not refuse everyone while no lender answers.
-    private func emergencyShare(of account: QuotaAccount) -> Int {
-        let (key, limit) = (account.quota.key, account.quota.limit)
-        guard settings.isReplica, key.site == members.site, !members.owns(key, account.window) else { return 0 }
-        let lenders = members.lenders(account.stableHash, limit: limit, key, account.window)
-        let isAlone = members.hasMetOthers(now: now) && lenders.allSatisfy { conversations[$0.id]?.hasFailed == true }
-        // The lenders may have crashed too.
-        guard isAlone || key.window == .minute && forgottenMinutes.contains(account.window) else { return 0 }
-        return limit / (members.counted(key, account.window).count + 1)
+        if requested == 0 { accounts.change(key) { $0.markExhausted(now: wall) } }
     }
 
     private mutating func enqueueWant(
@@ -425,8 +405,7 @@ extension QuotaMachine {
         guard !snapshot.isComplete else { return }
         // Usage in the current minute, and loans from the next, were not persisted.
         let next = QuotaWindows(at: wall &+ settings.clockMilliseconds)
-        forgottenMinutes = [present.minute, next.minute]
-        for minute in forgottenMinutes { members.exclude(.minute, minute, present: present) }
+        for minute in [present.minute, next.minute] { members.exclude(.minute, minute, present: present) }
         used.minute = next.minute
     }
 }

@@ -40,9 +40,6 @@ struct QuotaMembers: Sendable {
     private(set) var membershipVersion: UInt64 = 1
     /// Whether all others count us.
     private(set) var isSettled: Bool
-    /// Whether the other replicas counted us before our restart. The site's own limits then need no confirmation, which can take longer than a
-    /// request waits.
-    private var isReturningReplica = false
     /// Windows in which we have no share even when settled. Others may have used it before they knew of us, or we did before a restart.
     private var excluded: [QuotaKey.Window: Set<UInt64>] = [:]
 
@@ -57,9 +54,6 @@ struct QuotaMembers: Sendable {
     }
 
     var siteCount: Int { sites.count }
-
-    /// Whether the nodes that are up have had the time to become members, and to be greeted.
-    func hasMetOthers(now: Instant) -> Bool { isSettled || now.seconds(since: startedAt) >= 2 * settings.greetingSeconds }
 
     /// The other members that may hold a share in a window.
     func counted(_ window: QuotaKey.Window, _ number: UInt64) -> [UInt64] {
@@ -77,8 +71,7 @@ struct QuotaMembers: Sendable {
 
     /// Whether our share of a limit in a window is ours to use.
     func owns(_ key: QuotaKey, _ number: UInt64) -> Bool {
-        guard let keySite = key.site else { return owns(key.window, number) }
-        return keySite == site && (isSettled || isReturningReplica) && !isExcluded(key.window, number)
+        (key.site == nil || key.site == site) && owns(key.window, number)
     }
 
     /// The number of members, including us, that may have used shares in the current windows.
@@ -236,7 +229,6 @@ struct QuotaMembers: Sendable {
         minute = byName.values.map(\.hash).sorted()
         day = minute
         isSettled = false
-        isReturningReplica = settings.isReplica && byName.values.allSatisfy { $0.id.site != site || $0.countedUs }
         membershipVersion += 1
     }
 
@@ -285,11 +277,6 @@ extension QuotaMembers {
     ///
     /// The order depends on the requester, so that two borrowers do not start with the same lender.
     func lenders(_ stableHash: UInt64, limit: Int, _ key: QuotaKey, _ number: UInt64) -> [(id: NodeID, share: Int)] {
-        if key.isPooled {
-            // Any of them may have borrowed all of it.
-            let others = byName.values.filter { $0.isAlive && $0.id.site == key.site }
-            return others.sorted { mix64($0.hash ^ me) < mix64($1.hash ^ me) }.map { ($0.id, limit) }
-        }
         var weights = counted(key, number).map { Self.weight(stableHash, $0) }
         if owns(key, number) { weights.append(Self.weight(stableHash, me)) }
         weights.sort(by: >)

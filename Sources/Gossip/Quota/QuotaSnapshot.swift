@@ -69,6 +69,8 @@ public struct QuotaSnapshot: Codable, Sendable, Equatable {
     public var counts: [Count]
     /// The shared monthly limits; nil if there are none.
     public var months: [MonthlyUsage]?
+    /// What the site's replicas have counted, this one included; nil if there is nothing.
+    public var replicas: [ReplicaTallies]?
 
     public init(
         at: UInt64, isComplete: Bool = false, members: [Member] = [], barred: [QuotaWindows] = [], counts: [Count] = []
@@ -78,5 +80,33 @@ public struct QuotaSnapshot: Codable, Sendable, Equatable {
         self.members = members
         self.barred = barred
         self.counts = counts
+    }
+}
+
+extension QuotaSnapshot {
+    /// Migrates the file of a replica of version 0.5, which held shares of its site's own limits.
+    ///
+    /// - Parameters:
+    ///   - sharedRules: the names of the rules with `shared: true`, whose counts stay as they are.
+    ///   - peerRules: those of the rules for other sites' users, whose keys name the site in any case.
+    public mutating func dissolveShares(of node: NodeID, sharedRules: Set<String>, peerRules: Set<String>) {
+        func wasAmongReplicas(_ key: QuotaKey) -> Bool {
+            key.site != nil && !sharedRules.contains(MonthlyUsage.rule(of: key))
+        }
+        let shares = counts.filter { $0.quota.isShared && wasAmongReplicas($0.quota.key) }
+        counts.removeAll { $0.quota.isShared && wasAmongReplicas($0.quota.key) }
+        let monthly = (months ?? []).filter { wasAmongReplicas($0.key) }.map { $0.report(wall: at).count }
+        months?.removeAll { wasAmongReplicas($0.key) }
+
+        // The same each time, so that a backup of the old file adds nothing.
+        let process = node.digestHash
+        var migrated = replicas.take() ?? []
+        for count in shares + monthly where count.taken > 0 && !MonthlyUsage.isPartOfMonth(count.quota.key) {
+            var key = count.quota.key
+            if !peerRules.contains(key.rule) { key.site = nil }
+            let tally = ReplicaTally(process: process, version: at, window: count.window, taken: count.taken)
+            migrated.append(ReplicaTallies(key: key, limit: count.quota.limit, tallies: [tally]))
+        }
+        replicas = migrated
     }
 }

@@ -96,9 +96,7 @@ struct NodeParts {
         let state = MeshState(
             me: me, choice: choice, policies: configuration.routing.policies, timeouts: ForwardTimeouts(configuration),
             blocks: access.blocks.blocks,
-            quotas: QuotaRules(
-                configuration.quotas, site: configuration.site, ledger: quotas.ledger,
-                isReplicated: environment.siteSecret != nil),
+            quotas: QuotaRules(configuration.quotas, site: configuration.site, ledger: quotas.ledger),
             bodies: BodyCache(within: memory),
             directUses: DirectUses { use, site in
                 log.info(

@@ -8,6 +8,8 @@ public final class QuotaLedger: Sendable {
     let shared: SharedQuotas
     private let months: SharedMonths
     private let maxKeys: Int
+    /// Identifies this process in a `ReplicaTally`; nil unless the node is a replica.
+    let process: UInt64?
 
     /// - Parameters:
     ///   - me: this node. An unnamed node is standalone.
@@ -15,8 +17,9 @@ public final class QuotaLedger: Sendable {
     ///   - memory: the state saved before a restart, or nil if this node has never run.
     public init(
         me: NodeID = NodeID(site: "", node: ""), isAlone: Bool = true, settings: QuotaSettings = QuotaSettings(),
-        memory: QuotaSnapshot? = nil
+        memory: QuotaSnapshot? = nil, isReplica: Bool = false
     ) {
+        process = isReplica ? UInt64.random(in: 0 ... .max) : nil
         let wall = Self.wall
         maxKeys = settings.maxKeys
         shared = SharedQuotas(
@@ -36,6 +39,7 @@ public final class QuotaLedger: Sendable {
         // From the saved time to the present is a step of the clock like any other.
         for counter in table.values { _ = counter.status(nowMilliseconds: wall) }
         counters = Locked(table)
+        merge(memory?.replicas ?? [], running: [])
     }
 
     /// Milliseconds since 1970.
@@ -75,6 +79,37 @@ public final class QuotaLedger: Sendable {
         for (rank, entry) in idle.enumerated() where rank < count || entry.fullness == 0 { table[entry.key] = nil }
     }
 
+    // MARK: - Replicas
+
+    /// Takes in what other processes have counted.
+    ///
+    /// - Parameter running: the processes that run now.
+    func merge(_ all: [ReplicaTallies], running: Set<UInt64>) {
+        let wall = Self.wall
+        let certain = Retention.milliseconds(wall)
+        for one in all {
+            let counter = counters.withLock { $0[one.key] } ?? counter(of: one.key, limit: one.limit, isShared: false)
+            let tallies = one.tallies.filter { $0.process != process }
+            counter.local.merge(tallies, running: running, limit: counter.limit, certain: certain, wall: wall)
+        }
+    }
+
+    /// This process's own tally of a limit.
+    func tally(of key: QuotaKey, limit: Int) -> ReplicaTallies {
+        let count = counters.withLock { $0[key] }?.local
+        let tally = process.flatMap { count?.tally(of: $0, wall: Self.wall) }
+        return ReplicaTallies(key: key, limit: limit, tallies: tally.map { [$0] } ?? [])
+    }
+
+    /// All tallies of the windows that had not ended at `certain`.
+    func tallies(since certain: UInt64, wall: UInt64) -> [ReplicaTallies] {
+        counters.withLock { $0.values.filter { !$0.isShared } }.compactMap { counter in
+            let firstWindow = counter.key.window.number(at: certain)
+            let tallies = counter.local.tallies(with: process, wall: wall).filter { $0.window >= firstWindow }
+            return tallies.isEmpty ? nil : ReplicaTallies(key: counter.key, limit: counter.limit, tallies: tallies)
+        }
+    }
+
     // MARK: - Reports
 
     /// The limits with any usage, lending or borrowing in their current window, fullest first.
@@ -104,9 +139,13 @@ public final class QuotaLedger: Sendable {
         // A count is deleted like other data: not because of a leap of the clock.
         let certain = Retention.milliseconds(wall)
         var memory = shared.read { $0.memory(isComplete: isComplete, wall: wall, certain: certain) }
-        memory.counts += locals.flatMap { $0.counts(since: certain, wall: wall) }.filter {
-            isComplete || $0.quota.key.window != .minute
+        func isSaved(_ key: QuotaKey) -> Bool { isComplete || key.window != .minute }
+        // A replica's own counts are among the tallies.
+        if process == nil {
+            memory.counts += locals.flatMap { $0.counts(since: certain, wall: wall) }.filter { isSaved($0.quota.key) }
         }
+        let tallies = tallies(since: certain, wall: wall).filter { isSaved($0.key) }
+        memory.replicas = tallies.isEmpty ? nil : tallies
         let usedMonths = months.all(wall: wall).filter { $0.isUsed(since: certain) }
         memory.months = usedMonths.isEmpty ? nil : usedMonths
         return memory
@@ -206,6 +245,8 @@ public final class QuotaCounter: Sendable {
         self.shared = shared
     }
 
+    var quota: Quota { Quota(key: key, limit: limit, isShared: isShared) }
+
     /// Takes from this node's own allowance.
     ///
     /// - Returns: nil if that is not enough but other nodes may have some left. Call `take` in that case.
@@ -260,16 +301,6 @@ public final class QuotaCounter: Sendable {
         return (part?.limit ?? limit) - taken + max(before, local.reserved.amount)
     }
 
-    /// This node's part of a shared limit, if all its reservations were given back.
-    func partWithoutReservations(nowMilliseconds now: UInt64) -> QuotaPart {
-        // A request that ends in between then counts twice as unused, and never as used.
-        let reserved = local.reserved.amount
-        var part = months?.part(of: key, limit: limit, wall: now) ?? shared.part(of: key, limit: limit, wall: now)
-        part.taken -= reserved
-        part.available += reserved
-        return part
-    }
-
     /// Learns what other nodes have used, if `status` would otherwise be far off.
     func refresh(nowMilliseconds: UInt64) async { await months?.refresh(key, limit: limit, wall: nowMilliseconds) }
 
@@ -278,45 +309,6 @@ public final class QuotaCounter: Sendable {
         return isShared
             ? shared.status(of: key, limit: limit, wall: nowMilliseconds) : local.status(limit: limit, wall: nowMilliseconds)
     }
-}
-
-/// The count of a node-local limit, and this node's reservations on a limit of any kind.
-final class LocalCount: Sendable {
-    private let quota: Locked<LocalQuota>
-    private let reservations = Locked(ReservedTokens())
-
-    init(_ key: QuotaKey) { quota = Locked(LocalQuota(key, wall: 0)) }
-
-    var reserved: ReservedTokens { reservations.withLock { $0 } }
-
-    /// - Returns: what was reserved before.
-    @discardableResult
-    func addReserved(_ tokens: ReservedTokens) -> ReservedTokens {
-        reservations.withLock { reserved in
-            let before = reserved
-            reserved.amount += tokens.amount
-            reserved.doubt += tokens.doubt
-            return before
-        }
-    }
-
-    func take(_ amount: Int, limit: Int, wall: UInt64) -> QuotaDecision {
-        quota.withLock { $0.take(amount, limit: limit, wall: wall) }
-    }
-
-    func settle(_ difference: Int, takenAt moment: UInt64) {
-        quota.withLock { $0.settle(difference, takenAt: moment) }
-    }
-
-    func status(limit: Int, wall: UInt64) -> QuotaStatus { quota.withLock { $0.status(limit: limit, wall: wall) } }
-
-    func report(wall: UInt64) -> QuotaReport? { quota.withLock { $0.report(wall: wall) } }
-
-    func counts(since certain: UInt64, wall: UInt64) -> [QuotaSnapshot.Count] {
-        quota.withLock { $0.counts(since: certain, wall: wall) }
-    }
-
-    func remember(_ count: QuotaSnapshot.Count, wall: UInt64) { quota.withLock { $0.remember(count, wall: wall) } }
 }
 
 /// This node's view of the federation-wide limits. Executes the directives of the quota state machine.

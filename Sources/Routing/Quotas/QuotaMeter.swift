@@ -24,8 +24,14 @@ final class QuotaMeter: Sendable {
     let cachedTokenWeight: Double
     /// Whether it does not count the requests for some other model.
     let isOfModel: Bool
+    /// Set if the node's replicas count it too.
+    private let replicas: ReplicaQuotas?
 
-    init(rule: String, subject: String, limit: Int, count: Count, cachedTokenWeight: Double = 1, isOfModel: Bool = false) {
+    init(
+        rule: String, subject: String, limit: Int, count: Count, cachedTokenWeight: Double = 1, isOfModel: Bool = false,
+        replicas: ReplicaQuotas? = nil
+    ) {
+        self.replicas = replicas
         self.cachedTokenWeight = cachedTokenWeight
         self.rule = rule
         self.subject = subject
@@ -46,6 +52,21 @@ final class QuotaMeter: Sendable {
 
     /// What a request needs at least.
     func amount(_ tokens: TokenEstimate) -> Int { if case .counted(_, .tokens, _) = count { tokens.minimum } else { 1 } }
+
+    /// The counter that the replicas must be asked about, if there is one.
+    var siteCounter: QuotaCounter? {
+        guard replicas != nil, case .counted(let counter, _, _) = count, !counter.isShared else { return nil }
+        return counter
+    }
+
+    /// What a request takes at most.
+    func reservation(for tokens: TokenEstimate) -> ReservedTokens {
+        guard case .counted(_, .tokens, let window) = count else { return ReservedTokens(amount: 1) }
+        let amount = min(max(tokens.minimum, tokens.expected), limit)
+        // A minute's excess is paid off in the next minutes. That of a day or a month is lost.
+        let longest = window == .minute ? nil : tokens.longest
+        return ReservedTokens(amount: amount, doubt: max((longest ?? 0) - amount, 0))
+    }
 
     /// Why a request can never pass, if so.
     func permanentRefusal(of tokens: TokenEstimate) -> QuotaRefusal.Reason? {
@@ -68,12 +89,12 @@ final class QuotaMeter: Sendable {
             return running.begin(limit: limit)
                 ? .taken(ReservedTokens(), status(now: now)) : .refused(.busy, status(now: now))
         case .counted(let counter, let unit, let window):
-            let amount = unit == .tokens ? min(max(tokens.minimum, tokens.expected), limit) : 1
-            if leavesHeadroom, window == .minute, !hasHeadroom(after: amount, now: now) {
+            let wanted = reservation(for: tokens)
+            if leavesHeadroom, window == .minute, !hasHeadroom(after: wanted.amount, now: now) {
                 return .refused(unit == .tokens && counter.local.reserved.amount > 0 ? .busy : .spent, status(now: now))
             }
-            if unit == .tokens { return await reserve(amount, of: counter, for: tokens, now: now, deadline: deadline) }
-            switch await counter.take(amount, nowMilliseconds: now, deadline: deadline) {
+            if unit == .tokens { return await reserve(wanted, of: counter, for: tokens, now: now, deadline: deadline) }
+            switch await counter.take(wanted.amount, nowMilliseconds: now, deadline: deadline) {
             case .taken(let status): return .taken(ReservedTokens(), status)
             case .refused(let status): return .refused(.spent, status)
             }
@@ -86,12 +107,11 @@ final class QuotaMeter: Sendable {
         return remaining == limit || remaining - amount >= limit / Self.headroomDivisor
     }
 
-    private func reserve(_ amount: Int, of counter: QuotaCounter, for tokens: TokenEstimate, now: UInt64, deadline: UInt64)
-        async -> Decision
-    {
-        // A minute's excess is paid off in the next minutes. That of a day or a month is lost.
-        let longest = counter.key.window == .minute ? nil : tokens.longest
-        var own = ReservedTokens(amount: amount, doubt: max((longest ?? 0) - amount, 0))
+    private func reserve(
+        _ wanted: ReservedTokens, of counter: QuotaCounter, for tokens: TokenEstimate, now: UInt64, deadline: UInt64
+    ) async -> Decision {
+        let amount = wanted.amount
+        var own = wanted
         let least = leastAmount(for: tokens, of: counter)
         var shortage: QuotaRefusal.Reason { counter.unusedAtMost(nowMilliseconds: now) >= least ? .busy : .spent }
         let before = counter.local.addReserved(own)
@@ -139,6 +159,12 @@ final class QuotaMeter: Sendable {
             if difference < 0 { counter.settle(difference, nowMilliseconds: takenAt) }
             counter.local.addReserved(-reserved)
         }
+        if let siteCounter { replicas?.report(siteCounter) }
+    }
+
+    /// Counts tokens that were used without a reservation.
+    func charge(_ tokens: Int, now: UInt64) {
+        if case .counted(_, .tokens, _) = count { settle(ReservedTokens(), used: tokens, takenAt: now, now: now) }
     }
 }
 
@@ -153,18 +179,6 @@ public struct QuotaStage: OptionSet, Sendable {
     public static let both: QuotaStage = [.arrival, .start]
 
     public init(rawValue: UInt8) { self.rawValue = rawValue }
-}
-
-/// What requests that have not ended hold of a limit on tokens.
-struct ReservedTokens: Sendable {
-    /// What they have taken from its count.
-    var amount = 0
-    /// What answers of unknown length may need beyond that. It is not taken, so that no node borrows for a guess.
-    var doubt = 0
-
-    static prefix func - (tokens: ReservedTokens) -> ReservedTokens {
-        ReservedTokens(amount: -tokens.amount, doubt: -tokens.doubt)
-    }
 }
 
 /// A request's reservation on the quotas that apply to it.
@@ -187,6 +201,21 @@ public struct QuotaReservation: Sendable {
             meter.settle(reserved, used: used, cached: used == nil ? 0 : cached, takenAt: takenAt, now: now ?? takenAt)
             queue.wakeFirst(at: meter)
         }
+    }
+
+    /// Gives back what was just taken. Nobody is woken for this, or two waiting requests would wake each other for good.
+    func undo() {
+        let now = appliedQuotas.at
+        for (meter, reserved) in parts { meter.settle(reserved, used: nil, takenAt: now, now: now) }
+    }
+
+    /// A limit of which it leaves less than other requests may take.
+    func meterWithoutRoom(for others: ReplicaQuotas.Amounts) -> QuotaMeter? {
+        parts.first { meter, own in
+            guard let counter = meter.siteCounter, let wanted = others[counter.key] else { return false }
+            let doubt = own.doubt > 0 ? counter.local.reserved.doubt + wanted.doubt : 0
+            return meter.status(now: appliedQuotas.at).remaining < wanted.amount + doubt
+        }?.meter
     }
 
     /// Removes the part that a waiting request does not hold, and returns it.

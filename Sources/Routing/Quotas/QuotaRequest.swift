@@ -120,8 +120,6 @@ public struct QuotaRefusal: Error, Sendable {
         case spent
         /// Requests that have not ended hold what this one needs.
         case busy
-        /// A replica that does not answer may have it.
-        case away
         /// The request needs more than the whole limit of a day or a month.
         case tooLarge
         /// Nothing is allowed at all.
@@ -133,8 +131,6 @@ public struct QuotaRefusal: Error, Sendable {
 
     /// A guess, because nobody knows when a request will end.
     private static let busyRetryMilliseconds = 1000
-    /// The time of a restart.
-    private static let awayRetryMilliseconds = 10_000
 
     let meter: QuotaMeter
     public let reason: Reason
@@ -161,7 +157,7 @@ public struct QuotaRefusal: Error, Sendable {
             allowed = "\(meter.limit) requests at once"
         case .counted(_, let counted, let window):
             unit = counted
-            isLongTerm = window != .minute && reason != .busy && reason != .away
+            isLongTerm = window != .minute && reason != .busy
             allowed = "\(meter.limit) \(counted.rawValue) a \(window.rawValue)"
         }
         let rule = "\(meter.rule.isEmpty ? "" : "quota \(meter.rule) of site \(site): ")\(meter.subject) may have"
@@ -178,10 +174,6 @@ public struct QuotaRefusal: Error, Sendable {
             retryAfterMilliseconds = Self.busyRetryMilliseconds
             let held = unit == .tokens ? "running requests have reserved the rest" : "all are in use"
             message = "\(rule) \(allowed); \(held): retry when one has ended"
-        case .away:
-            retryAfterMilliseconds = Self.awayRetryMilliseconds
-            let seconds = Self.awayRetryMilliseconds / 1000
-            message = "\(rule) \(allowed); a node of the site that has the rest is away: retry in \(seconds) s"
         case .spent:
             let milliseconds = max(
                 1, Int((min(max(status.resetSeconds, 0), Double(Self.maxRetrySeconds)) * 1000).rounded(.up)))

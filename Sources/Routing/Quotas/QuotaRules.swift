@@ -1,4 +1,5 @@
 import Base
+import CLinux
 import Gossip
 import Selection
 import Synchronization
@@ -30,10 +31,8 @@ public final class QuotaRules: Sendable {
     let queue = QuotaQueue()
     private let site: String
     private let ledger: QuotaLedger
-    /// Whether the site's replicas count together.
-    private let isReplicated: Bool
-    private let tickets = Locked(TicketClock())
-    private let replicas = Locked<QuotaReplicas?>(nil)
+    /// Nil unless the node is a replica.
+    public let replicas: ReplicaQuotas?
     private let ruleTable: Locked<RuleTable>
     private let hasRules: Atomic<Bool>
     /// Weak references. Cached meters and in-flight requests keep a count alive, so a released count was zero.
@@ -43,8 +42,8 @@ public final class QuotaRules: Sendable {
     private let deferredMeters = Locked<[String: [QuotaMeter]]>([:])
 
     /// - Parameter site: this node's site.
-    public init(_ rules: [QuotaRule], site: String, ledger: QuotaLedger, isReplicated: Bool = false) {
-        self.isReplicated = isReplicated
+    public init(_ rules: [QuotaRule], site: String, ledger: QuotaLedger) {
+        replicas = ReplicaQuotas(ledger)
         ruleTable = Locked(RuleTable(rules: rules))
         hasRules = Atomic(!rules.isEmpty)
         self.site = site
@@ -76,6 +75,22 @@ public final class QuotaRules: Sendable {
         if isEmpty, request.keyTokensPerDay == nil { return nil }
         let meters = meters(of: request)
         if meters.isEmpty { return nil }
+        let demand = Demand(tokens: tokens, stage: stage, leavesHeadroom: leavesHeadroom)
+        if let replicas { return try await take(demand, from: meters, with: replicas, deadline: deadline) }
+        return try await take(demand, from: meters, now: now, deadline: deadline)
+    }
+
+    private struct Demand {
+        let tokens: TokenEstimate
+        let stage: QuotaStage
+        let leavesHeadroom: Bool
+    }
+
+    @inline(__always)
+    private func take(_ demand: Demand, from meters: [QuotaMeter], now: UInt64, deadline: UInt64) async throws(QuotaRefusal)
+        -> QuotaReservation
+    {
+        let tokens = demand.tokens
         func refusal(by meter: QuotaMeter, _ reason: QuotaRefusal.Reason, _ status: QuotaStatus) -> QuotaRefusal {
             let refusal = QuotaRefusal(
                 meter, reason, status, tokens, site: site, appliedQuotas: AppliedQuotas(meters, at: now))
@@ -89,78 +104,53 @@ public final class QuotaRules: Sendable {
         reservation.parts.reserveCapacity(meters.count)
         // A task has no tokens, so only a limit that allows nothing concerns it.
         for meter in meters where meter.amount(tokens) > 0 || tokens.expected > 0 {
-            guard stage.contains(meter.stage) else {
+            guard demand.stage.contains(meter.stage) else {
                 reservation.appliedQuotas.record(meter.status(now: now), of: meter)
                 continue
             }
-            var decision = await meter.take(tokens, leavesHeadroom: leavesHeadroom, now: now, deadline: deadline)
-            if isReplicated { decision = await decideAtSite(decision, by: meter, for: tokens, now: now) }
+            var decision = await meter.take(tokens, leavesHeadroom: demand.leavesHeadroom, now: now, deadline: deadline)
+            if let replicas, case .taken(_, let status) = decision, case .inFlight(let running) = meter.count {
+                if await !replicas.fits(running, limit: meter.limit) { decision = .refused(.busy, status) }
+            }
             switch decision {
             case .taken(let reserved, let status):
                 reservation.parts.append((meter, reserved))
                 reservation.appliedQuotas.record(status, of: meter)
             case .refused(let reason, let status):
-                // Nobody is woken for this, or two waiting requests would wake each other for good.
-                for (taken, reserved) in reservation.parts { taken.settle(reserved, used: nil, takenAt: now, now: now) }
+                reservation.undo()
                 throw refusal(by: meter, reason, status)
             }
         }
         return reservation
     }
 
-    public func connect(_ others: QuotaReplicas) { replicas.withLock { $0 = others } }
-
-    /// Corrects this replica's own decision by what the others hold.
+    /// Decides with the other replicas' counts. A request that arrives at the same time as earlier ones, and may leave them no room, tries
+    /// again once those are decided.
     @inline(never)
-    private func decideAtSite(_ own: QuotaMeter.Decision, by meter: QuotaMeter, for tokens: TokenEstimate, now: UInt64) async
-        -> QuotaMeter.Decision
+    private func take(_ demand: Demand, from meters: [QuotaMeter], with replicas: ReplicaQuotas, deadline: UInt64)
+        async throws(QuotaRefusal) -> QuotaReservation
     {
-        switch (own, meter.count) {
-        case (.taken(_, let status), .inFlight(let running)):
-            return await fitsAtSite(running, limit: meter.limit) ? own : .refused(.busy, status)
-        case (.refused(.spent, let status), .counted(let counter, .tokens, let window)):
-            guard counter.key.site != nil, window != .minute else { return own }
-            return .refused(await shortageAtSite(of: counter, for: tokens, now: now), status)
-        default: return own
+        let amounts = meters.filter { demand.stage.contains($0.stage) }.compactMap { meter in
+            meter.siteCounter.map { (counter: $0, amount: meter.reservation(for: demand.tokens)) }
+        }
+        if amounts.isEmpty { return try await take(demand, from: meters, now: QuotaLedger.wall, deadline: deadline) }
+        while true {
+            let turn = await replicas.beginTurn(amounts)
+            defer { replicas.end(turn, amounts) }
+            let now = QuotaLedger.wall
+            let loanDeadline = mesh_monotonic_ns() &+ Self.peerTimeoutNanoseconds
+            let reservation = try await take(demand, from: meters, now: now, deadline: loanDeadline)
+            guard let meter = reservation.meterWithoutRoom(for: turn.ahead) else { return reservation }
+            reservation.undo()
+            guard mesh_monotonic_ns() >= deadline else { continue }
+            let status = meter.status(now: now)
+            throw QuotaRefusal(meter, .busy, status, demand.tokens, site: site, appliedQuotas: AppliedQuotas(meters, at: now))
         }
     }
 
-    /// Finds out whether the tokens that this replica lacks were used.
-    private func shortageAtSite(of counter: QuotaCounter, for tokens: TokenEstimate, now: UInt64) async
-        -> QuotaRefusal.Reason
-    {
-        let quota = Quota(key: counter.key, limit: counter.limit, isShared: true)
-        let others = await replicas.withLock { $0 }?.parts(quota) ?? []
-        let own = counter.partWithoutReservations(nowMilliseconds: now)
-        // No sum overflows, whatever a replica says.
-        func sum(_ value: (QuotaPart) -> Int) -> Double { ([own] + others).reduce(0) { $0 + Double(value($1)) } }
-        let needed = Double(max(tokens.minimum, 1))
-        if Double(own.limit) - sum(\.taken) < needed { return .spent }
-        return sum(\.available) >= needed ? .busy : .away
-    }
-
-    public func part(of quota: Quota) -> QuotaPart {
-        ledger.counter(of: quota.key, limit: quota.limit, isShared: true).partWithoutReservations(
-            nowMilliseconds: QuotaLedger.wall)
-    }
-
-    /// Whether a request that has begun here is within the limit at all replicas together. If not, it has ended.
-    @inline(never)
-    private func fitsAtSite(_ running: InFlightCount, limit: Int) async -> Bool {
-        let ticket = tickets.withLock { $0.next() }
-        running.undecided.withLock { _ = $0.insert(ticket) }
-        let elsewhere = await replicas.withLock { $0 }?.countInFlight(
-            InFlightQuery(subject: running.subject, ticket: ticket))
-        let fits = running.count(upTo: ticket) + (elsewhere ?? 0) <= limit
-        running.undecided.withLock { undecided in
-            undecided.remove(ticket)
-            if !fits { running.end() }
-        }
-        return fits
-    }
-
+    /// How many requests of a subject are ahead of one at another replica.
     public func answer(_ query: InFlightQuery) -> Int {
-        tickets.withLock { $0.observe(query.ticket) }
+        replicas?.observe(query.ticket)
         return running.withLock { $0[query.subject]?.count }?.count(upTo: query.ticket) ?? 0
     }
 
@@ -178,9 +168,7 @@ public final class QuotaRules: Sendable {
     /// - Parameter request: used to find the meters if they are not remembered, as after a restart.
     public func charge(_ tokens: Int, for id: String, otherwise request: @autoclosure () -> QuotaRequest, now: UInt64) {
         let appliedQuotas = deferredMeters.withLock { $0.removeValue(forKey: id) } ?? meters(of: request())
-        for case .counted(let counter, .tokens, _) in appliedQuotas.map(\.count) {
-            counter.charge(tokens, nowMilliseconds: now)
-        }
+        for meter in appliedQuotas { meter.charge(tokens, now: now) }
     }
 
     /// `take` counts all refusals but those after which a request may wait.
@@ -227,16 +215,16 @@ public final class QuotaRules: Sendable {
             limit.map {
                 QuotaMeter(
                     rule: rule.name, subject: description, limit: $0, count: count($0),
-                    cachedTokenWeight: rule.cachedTokenWeight, isOfModel: rule.each == .model || !rule.models.isEmpty)
+                    cachedTokenWeight: rule.cachedTokenWeight, isOfModel: rule.each == .model || !rule.models.isEmpty,
+                    replicas: replicas)
             }
         }
         func counted(_ limit: Int?, _ unit: QuotaKey.Unit, _ window: QuotaKey.Window) -> QuotaMeter? {
             meter(limit) { limit in
                 // Quotas for peers are shared only among this site's nodes.
-                let isOfSite = rule.isForPeers || isReplicated && !rule.isShared
                 let key = QuotaKey(
-                    rule: rule.name, subject: subject, unit: unit, window: window, site: isOfSite ? site : nil)
-                return .counted(ledger.counter(of: key, limit: limit, isShared: rule.isShared || isReplicated), unit, window)
+                    rule: rule.name, subject: subject, unit: unit, window: window, site: rule.isForPeers ? site : nil)
+                return .counted(ledger.counter(of: key, limit: limit, isShared: rule.isShared), unit, window)
             }
         }
         // Check the purely local limit first.
@@ -249,10 +237,10 @@ public final class QuotaRules: Sendable {
 
     /// The meter of a key's own limit. It counts where the key is valid: at this node and its replicas. No rule has an empty name.
     private func meter(ofKey id: String, _ limit: Int) -> QuotaMeter {
-        let key = QuotaKey(rule: "", subject: "key:\(id)", unit: .tokens, window: .day, site: isReplicated ? site : nil)
+        let key = QuotaKey(rule: "", subject: "key:\(id)", unit: .tokens, window: .day)
         return QuotaMeter(
             rule: "", subject: "this key", limit: limit,
-            count: .counted(ledger.counter(of: key, limit: limit, isShared: isReplicated), .tokens, .day))
+            count: .counted(ledger.counter(of: key, limit: limit, isShared: false), .tokens, .day), replicas: replicas)
     }
 
     /// Tokens that a key with a limit of its own has used since midnight.
@@ -272,7 +260,7 @@ public final class QuotaRules: Sendable {
     public func allowances(
         of user: RequestUser, keys: [(id: String, tokensPerDay: Int?)], projects: [String], models: [String], now: UInt64
     ) async -> [QuotaAllowance] {
-        var found: [QuotaAllowance] = []
+        var found: [(meter: QuotaMeter, key: String?, models: [String])] = []
         for rule in ruleTable.withLock({ $0.rules }) {
             let ruleModels = rule.models.isEmpty ? models : rule.models.filter(models.contains)
             let project = projects.first(where: rule.projects.contains)
@@ -287,16 +275,13 @@ public final class QuotaRules: Sendable {
             for request in requests where found.count < QuotaAllowance.maxCount {
                 guard let subject = rule.subject(of: request, at: site) else { continue }
                 let covered = rule.each == .model ? [request.model] : rule.models.isEmpty ? [] : ruleModels
-                for meter in meters(of: rule, subject, request) {
-                    if case .counted(let counter, _, _) = meter.count { await counter.refresh(nowMilliseconds: now) }
-                    found.append(QuotaAllowance(meter, key: request.key, models: covered, now: now))
-                }
+                found += meters(of: rule, subject, request).map { ($0, request.key, covered) }
             }
         }
-        for case (let id, let limit?) in keys {
-            found.append(QuotaAllowance(meter(ofKey: id, limit), key: id, models: [], now: now))
-        }
-        return found
+        for case (let id, let limit?) in keys { found.append((meter(ofKey: id, limit), id, [])) }
+        for case .counted(let counter, _, _) in found.map(\.meter.count) { await counter.refresh(nowMilliseconds: now) }
+        await replicas?.refresh(found.compactMap(\.meter.siteCounter?.quota))
+        return found.map { QuotaAllowance($0.meter, key: $0.key, models: $0.models, now: now) }
     }
 
     private func inFlightCount(_ subject: Subject) -> InFlightCount {
@@ -307,22 +292,6 @@ public final class QuotaRules: Sendable {
             running[subject] = Running(count: created)
             return created
         }
-    }
-}
-
-/// Asks the other replicas of a site. Those that are away are left out.
-public struct QuotaReplicas: Sendable {
-    /// The sum of their `QuotaRules.answer`.
-    let countInFlight: @Sendable (InFlightQuery) async -> Int
-    /// Their `QuotaRules.part`.
-    let parts: @Sendable (Quota) async -> [QuotaPart]
-
-    public init(
-        countInFlight: @escaping @Sendable (InFlightQuery) async -> Int,
-        parts: @escaping @Sendable (Quota) async -> [QuotaPart]
-    ) {
-        self.countInFlight = countInFlight
-        self.parts = parts
     }
 }
 

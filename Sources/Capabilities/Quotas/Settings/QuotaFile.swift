@@ -8,8 +8,8 @@ import Trust
 /// Persists a node's quota counters across restarts.
 package final class QuotaFile: Sendable {
     package static let name = "quotas.json"
-    /// Maximum file size, enough for about 300,000 counters.
-    private static let maximumFileBytes = 64 << 20
+    /// Maximum file size, enough for about 300,000 counters with five replicas' tallies of each.
+    private static let maximumFileBytes = 256 << 20
 
     private let path: String
     private let log: Logger

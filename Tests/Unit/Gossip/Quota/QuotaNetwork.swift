@@ -4,8 +4,6 @@
 final class QuotaNetwork {
     struct Settings {
         var nodes = 8
-        /// The site of all nodes; nil if each has its own.
-        var site: String?
         /// The fractions of messages that are lost and duplicated.
         var loss = 0.0
         var duplicates = 0.0
@@ -80,9 +78,7 @@ final class QuotaNetwork {
 
     var seconds: Double { now.seconds(since: Self.origin) }
 
-    func id(_ index: Int) -> NodeID {
-        settings.site.map { NodeID(site: $0, node: "n\(index)") } ?? NodeID(site: "s\(index)", node: "n")
-    }
+    func id(_ index: Int) -> NodeID { NodeID(site: "s\(index)", node: "n") }
 
     private func wall(_ index: Int) -> UInt64 {
         UInt64(clamping: Int(settings.startMilliseconds) + Int(seconds * 1000) + nodes[index].offset)

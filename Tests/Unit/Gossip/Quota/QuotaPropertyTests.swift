@@ -10,8 +10,6 @@ struct QuotaPropertyTests {
         var liars = 0
         /// Whether one node's clock jumps by a day and is corrected later.
         var hasWrongClock = false
-        /// The site of all nodes and of the daily limit; nil if each node has its own.
-        var site: String?
     }
 
     /// - Returns: the largest total granted in one minute and in one day, as fractions of the limits, excluding what crashes lost.
@@ -19,7 +17,6 @@ struct QuotaPropertyTests {
         var random = SeededGenerator(seed: seed)
         var settings = QuotaNetwork.Settings()
         settings.nodes = Int.random(in: 2...14, using: &random)
-        settings.site = faults.site
         settings.loss = random.unit() * 0.2
         settings.duplicates = random.unit() * 0.2
         settings.clockOffset = random.unit() * 2
@@ -27,9 +24,7 @@ struct QuotaPropertyTests {
         let others = 0..<(settings.nodes - faults.liars)
         network.liars = Set(others.upperBound..<settings.nodes)
         let limits = (Int.random(in: 1...2000, using: &random), Int.random(in: 1...20_000, using: &random))
-        let minute = QuotaTests.quota(limits.0)
-        var day = QuotaTests.quota(limits.1, .day)
-        day.key.site = faults.site
+        let (minute, day) = (QuotaTests.quota(limits.0), QuotaTests.quota(limits.1, .day))
         let clockMoves = faults.hasWrongClock ? [30, 40] : []
         let jump = random.unit() < 0.5 ? 86_400 : -86_400
 
@@ -72,25 +67,6 @@ struct QuotaPropertyTests {
         let peak = run(Faults(), seed: seed)
         #expect(peak.minute <= 1, "seed \(seed)")
         #expect(peak.day <= 1, "seed \(seed)")
-    }
-
-    @Test("A site's own limit holds although its nodes pass their leases on", arguments: UInt64(1)...15)
-    func pooled(seed: UInt64) { #expect(run(Faults(site: "s"), seed: seed).day <= 1, "seed \(seed)") }
-
-    @Test("The nodes of a site grant in turn what one node would", arguments: [2, 3, 5])
-    func inTurn(nodes: Int) {
-        var settings = QuotaNetwork.Settings()
-        settings.nodes = nodes
-        settings.site = "s"
-        let network = QuotaNetwork(settings, seed: 1)
-        var day = QuotaTests.quota(100_000, .day)
-        day.key.site = "s"
-        network.run(15)
-        for turn in 0..<25 {
-            network.request(turn < 3 ? 30_000 : 500, of: day, at: turn % nodes)
-            network.run(2)
-        }
-        #expect(network.maxGranted(of: day) == 100_000 && network.refused == 2)
     }
 
     @Test("A dishonest lender adds at most one extra budget", arguments: UInt64(1)...10)

@@ -94,26 +94,6 @@ struct QuotaTests {
         #expect(lent(to: NodeID(site: "b", node: "1")) == 0)
     }
 
-    @Test(
-        "Right after a restart, a replica that the others counted uses its share of the site's own limits",
-        arguments: [("a", true, true), ("a", false, false), (nil, true, false)] as [(String?, Bool, Bool)])
-    func returningReplica(siteOfLimit: String?, wasCounted: Bool, isGranted: Bool) {
-        let wall: UInt64 = 1_800_000_000_000
-        var settings = QuotaSettings()
-        settings.isReplica = true
-        let members = [
-            QuotaSnapshot.Member(node: NodeID(site: "a", node: "2"), unseenSeconds: 0, countsUs: wasCounted),
-            QuotaSnapshot.Member(node: NodeID(site: "b", node: "1"), unseenSeconds: 0, countsUs: false),
-        ]
-        var machine = QuotaMachine(
-            me: NodeID(site: "a", node: "1"), isAlone: false, settings: settings,
-            memory: QuotaSnapshot(at: wall, isComplete: true, members: members, barred: [], counts: []), numbersFrom: 1,
-            now: Instant(nanoseconds: 1), wall: wall)
-        let key = QuotaKey(rule: "fair", subject: "user:alice", unit: .requests, window: .day, site: siteOfLimit)
-        #expect((machine.take(50, of: key, limit: 100, wall: wall) != nil) == isGranted)
-        #expect(machine.take(51, of: key, limit: 100, wall: wall) == nil)
-    }
-
     @Test("A burst needs only a few loan requests")
     func loansAreBatched() {
         let network = Self.network()
