@@ -5,12 +5,12 @@ import Synchronization
 import Transport
 import Trust
 
-/// Requests with an `Idempotency-Key`. Each runs once, and its response is replayed to retries that reach this node.
+/// Requests with an `Idempotency-Key`. Each runs once, and its response is replayed to retries.
 ///
 /// The request does not depend on any one client: the first client reads the response as later ones do. Nothing is written to disk.
 package final class IdempotentRequests: Sendable {
     /// Identifies a request, apart from its body.
-    package struct Name: Hashable, Sendable {
+    package struct Name: Codable, Hashable, Sendable {
         /// The caller's subject.
         package var caller: String
         /// The ID of the caller's API key. Another key may have fewer rights.
@@ -99,6 +99,12 @@ package final class IdempotentRequests: Sendable {
             caller.entries.append(Entry(name: name, username: username, body: body, response: response))
             return .first(response, reader: reader)
         }
+    }
+
+    /// A request that runs here, or whose response is held here.
+    func find(_ name: Name, now: UInt64) -> (body: SHA256Digest, response: SharedResponse)? {
+        let entry = state.withLock { $0.callers[name.caller]?.entries.first { $0.name == name && !isExpired($0, now) } }
+        return entry.map { ($0.body, $0.response) }
     }
 
     /// Evicts the caller's oldest responses to make room for more of an in-flight one.

@@ -34,7 +34,8 @@ extension NodeAPI {
             caller: caller.user.accountSubject, apiKey: caller.key?.id, path: exchange.path, key: key)
         let bytes = UnsafeRawBufferPointer(rebasing: exchange.headBytes[body])
         let digest = await offLoop(.scanning(body.count)) { Digest.sha256(bytes) }
-        switch requests.claim(name, username: caller.name, body: digest, now: exchange.worker.loop.now) {
+        guard let claim = try await claimAtSite(name, body: digest, in: requests, for: call) else { return true }
+        switch claim {
         case .full: return false
         case .bodyMismatch:
             throw APIError(
@@ -53,25 +54,26 @@ extension NodeAPI {
                 return false
             }
             requests.start(run, copy, on: exchange.worker.index) { await self.execute(shared, $0, to: $1, $2, on: $3) }
-            try await relay(response, reader, call, isReplayed: false)
+            try await relay(response, reader, to: exchange) { call.writeOwnFields() }
         case .replay(let response, let reader):
             requests.replayed.add(1, ordering: .relaxed)
-            try await relay(response, reader, call, isReplayed: true)
+            try await relay(response, reader, to: exchange) { call.writeOwnFields(isReplayed: true) }
         }
         return true
     }
 
     /// Streams the shared response to one client, from its beginning.
-    private func relay(
-        _ response: SharedResponse, _ reader: Int, _ call: HTTPCall, isReplayed: Bool
-    ) async throws(APIError) {
-        let exchange = call.exchange
+    ///
+    /// - Parameter ownFields: writes the headers that differ between its clients.
+    func relay(_ response: SharedResponse, _ reader: Int, to exchange: HTTPExchange, ownFields: () -> Void)
+        async throws(APIError)
+    {
         defer { response.leave(reader, now: exchange.worker.loop.now) }
         do throws(TransportError) {
             while true {
                 switch response.next(reader, wantsHead: !exchange.isHeadCommitted) {
                 case .head(let head):
-                    call.begin(head, isReplayed: isReplayed)
+                    exchange.begin(head, ownFields: ownFields)
                     guard head.isEventStream else { continue }
                     // A reader waits only between whole events.
                     exchange.respondsWithEvents = true
@@ -118,16 +120,23 @@ extension NodeAPI {
     }
 }
 
-extension HTTPCall {
-    /// Writes the head of a shared response, plus this client's own headers.
-    fileprivate func begin(_ head: SharedResponse.Head, isReplayed: Bool) {
-        exchange.startResponse(head.status)
+extension HTTPExchange {
+    /// Writes the head of a shared response.
+    func begin(_ head: SharedResponse.Head, ownFields: () -> Void) {
+        startResponse(head.status)
         for field in head.fields {
-            field.name.withUnsafeBytes { name in field.value.withUnsafeBytes { exchange.field(name: name, value: $0) } }
+            field.name.withUnsafeBytes { name in field.value.withUnsafeBytes { self.field(name: name, value: $0) } }
         }
+        ownFields()
+        endFields(head.length.map { .length($0) } ?? .streamed)
+    }
+}
+
+extension HTTPCall {
+    /// Writes the headers that a shared response lacks.
+    func writeOwnFields(isReplayed: Bool = false) {
         echoRequestID(exchange)
         writeAllowedOrigin(to: exchange)
         if isReplayed { exchange.field("Idempotent-Replayed", "true") }
-        exchange.endFields(head.length.map { .length($0) } ?? .streamed)
     }
 }

@@ -61,7 +61,10 @@ extension NodeAPI {
                 response: ["id": .text, "object": .text, "created_at": .integer, "output": [.anything], "usage": .anything]))
         registerStoredResponses(in: &registry)
         registry.peerRoutes.append(storedObjectRoute)
-        if let idempotency { registry.personalData.append(idempotency) }
+        if let idempotency {
+            registry.personalData.append(idempotency)
+            register(idempotency, in: &registry.replicas)
+        }
     }
 
     private func runDeployment(_ call: HTTPCall) async throws(APIError) {

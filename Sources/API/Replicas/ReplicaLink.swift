@@ -8,23 +8,6 @@ import Selection
 import Transport
 import Trust
 
-/// Proves the site's secret on one TLS connection. A proof is worthless on any other, and in the other direction.
-struct ReplicaProofs: Sendable {
-    /// The request that carries nothing but a proof, and is answered with one.
-    static let greeting = "hello"
-
-    private let requestKey: [UInt8]
-    private let responseKey: [UInt8]
-
-    init(_ secret: SiteSecret) {
-        requestKey = secret.key(for: .requestProof)
-        responseKey = secret.key(for: .responseProof)
-    }
-
-    func ofRequest(on binding: [UInt8]) -> String { Digest.hex(Digest.hmac(binding, key: requestKey)) }
-    func ofResponse(on binding: [UInt8]) -> String { Digest.hex(Digest.hmac(binding, key: responseKey)) }
-}
-
 /// Calls the other nodes of the site. It sends nothing over a connection before the other end has proved the secret on it.
 final class ReplicaLink: Sendable {
     enum Failure: Error {
@@ -92,6 +75,19 @@ final class ReplicaLink: Sendable {
         }
     }
 
+    /// Sends a message whose answer may take long, and lets `read` have the connection.
+    func send<Value>(
+        _ name: String, _ body: [UInt8], to node: NodeID, by worker: WorkerContext,
+        read: (HTTPClientConnection) async throws(TransportError) -> Value
+    ) async throws(Failure) -> Value {
+        let deadline = worker.loop.now &+ Self.connectNanoseconds
+        return try await withConnection(to: node, deadline: deadline, isRepeatable: false, by: worker) {
+            (connection, proof) throws(TransportError) in
+            try await connection.send(name, body, proof: proof)
+            return try await read(connection)
+        }
+    }
+
     private static let connectNanoseconds: UInt64 = 3_000_000_000
 
     private static func copyBody(of exchange: HTTPExchange, to connection: HTTPClientConnection, timeout: UInt64)
@@ -153,7 +149,7 @@ final class ReplicaLink: Sendable {
         let proof = proofs.ofRequest(on: binding)
         if !isChecked, proven.withLock({ $0.contains(binding) }) { return .success(proof) }
         let response = try await connection.post(
-            ReplicaProofs.greeting, [], proof: proof, limit: Self.maxProofBytes, deadline: deadline)
+            ReplicaPort.greeting, [], proof: proof, limit: Self.maxProofBytes, deadline: deadline)
         if response.status == 404 { return .failure(.noReplica) }
         guard response.status == 200 else { return .failure(Self.failure(of: response)) }
         guard constantTimeEqual(response.body, Array(proofs.ofResponse(on: binding).utf8)) else {
@@ -192,17 +188,21 @@ final class ReplicaLink: Sendable {
 extension HTTPClientConnection {
     fileprivate func startRequest(_ name: String, proof: String) {
         startRequest("POST", MeshPort.replicaPath + name)
-        field("Meshnode-Replica", proof)
+        field(ReplicaProofs.field, proof)
     }
 
-    fileprivate func post(_ name: String, _ body: [UInt8], proof: String, limit: Int, deadline: UInt64)
-        async throws(TransportError) -> BufferedHTTPResponse
-    {
+    fileprivate func send(_ name: String, _ body: [UInt8], proof: String) async throws(TransportError) {
         startRequest(name, proof: proof)
         field("Content-Length", body.count)
         endFields()
         stream.output.append(body)
         try await stream.flush()
+    }
+
+    fileprivate func post(_ name: String, _ body: [UInt8], proof: String, limit: Int, deadline: UInt64)
+        async throws(TransportError) -> BufferedHTTPResponse
+    {
+        try await send(name, body, proof: proof)
         return try await response(limit: limit, deadline: deadline)
     }
 

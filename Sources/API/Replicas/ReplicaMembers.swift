@@ -11,8 +11,8 @@ package struct ReplicaStatus: Codable, Sendable {
     package var settings: [String: String]
     /// The names of its `SharedLimit`s.
     var limits: Set<String>
-    /// Nil from a node of version 0.5.
-    var isDraining: Bool?
+    /// Set while it is drained or stops: what its requests still hold of each limit.
+    var held: [String: Int]?
 }
 
 /// The other nodes of the site, as far as they are replicas or claim to be.
@@ -96,12 +96,18 @@ package struct ReplicaMembers: Sendable {
         byNode[node] = isRetired ? nil : member
     }
 
-    /// A drained replica leaves its part to those that are not drained. It sends them its own users.
+    /// A drained replica leaves what it does not hold to those that are not drained. It sends them its own users.
     func share(of limit: String, for me: NodeID, isDraining: Bool = false) -> ReplicaShare {
-        let others = byNode.filter { _, member in
-            guard member.isPresent, let status = member.status, status.limits.contains(limit) else { return false }
-            return isDraining || status.isDraining != true
-        }.keys
-        return ReplicaShare(position: others.count { $0 < me }, count: others.count + 1)
+        var others: [NodeID] = []
+        var held = 0
+        for (node, member) in byNode where member.isPresent {
+            guard let status = member.status, status.limits.contains(limit) else { continue }
+            if let left = status.held, !isDraining {
+                held += Int(UInt32(clamping: left[limit] ?? 0))
+            } else {
+                others.append(node)
+            }
+        }
+        return ReplicaShare(position: others.count { $0 < me }, count: others.count + 1, held: held)
     }
 }

@@ -7,6 +7,8 @@ import Trust
 
 /// Serves the other replicas on the mesh port. A certificate of the site is not enough: each request must prove the site's secret.
 struct ReplicaPort: HTTPHandler {
+    /// The request that carries nothing but a proof, and is answered with one.
+    static let greeting = "hello"
     static let wrongProofStatus = 401
     /// For a question that this node does not know, or cannot answer now.
     static let unansweredStatus = 501
@@ -18,14 +20,13 @@ struct ReplicaPort: HTTPHandler {
 
     func handle(_ exchange: HTTPExchange) async {
         guard let peer = exchange.stream.peerIdentity as? NodeID, peer.siteName == replicas.me.site,
-            let binding = exchange.stream.channelBinding, let proof = exchange.text(named: "meshnode-replica"),
-            constantTimeEqual(Array(proof.utf8), Array(proofs.ofRequest(on: binding).utf8))
+            let binding = exchange.stream.channelBinding, proofs.isProven(exchange)
         else {
             return await exchange.refuse(Self.wrongProofStatus, "not_a_replica", "the proof of the site's secret is wrong")
         }
         replicas.members.withLock { $0.onHeard(from: peer) }
         let name = String(exchange.path.dropFirst(MeshPort.replicaPath.count))
-        if name == ReplicaProofs.greeting {
+        if name == Self.greeting {
             return await exchange.respond(status: 200, contentType: "text/plain", body: proofs.ofResponse(on: binding))
         }
         let registry = replicas.registry.current

@@ -27,9 +27,12 @@ package struct ReplicaAnswers<Answer: Sendable>: Sendable {
 package struct SharedLimit: Sendable {
     /// The same at each replica that uses the thing.
     let name: String
+    /// How much of it this replica's requests hold now.
+    let held: Int
     let apply: @Sendable (ReplicaShare) -> Void
 
-    package init(name: String, apply: @escaping @Sendable (ReplicaShare) -> Void) {
+    package init(name: String, held: Int = 0, apply: @escaping @Sendable (ReplicaShare) -> Void) {
+        self.held = held
         self.name = name
         self.apply = apply
     }

@@ -43,7 +43,7 @@ package final class ReplicaVisits: Sendable {
         let limits = replicas.registry.current.sharedLimits.flatMap { $0() }
         return ReplicaStatus(
             digest: await replicas.records.summary.digest, settings: settings.current, limits: Set(limits.map(\.name)),
-            isDraining: isDraining)
+            held: isDraining ? Dictionary(limits.map { ($0.name, $0.held) }, uniquingKeysWith: +) : nil)
     }
 
     /// Runs until the process exits.
@@ -136,7 +136,7 @@ package final class ReplicaVisits: Sendable {
         state.withLock { $0.restingUntil[node] = mesh_monotonic_ns() + Self.restNanoseconds }
     }
 
-    private var isDraining: Bool { meshState.view.mesh.isDraining(meshState.me) }
+    private var isDraining: Bool { meshState.isStopping || meshState.view.mesh.isDraining(meshState.me) }
 
     private func divideLimits(among replicas: Replicas) {
         let members = replicas.members.withLock { $0 }

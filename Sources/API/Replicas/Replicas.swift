@@ -19,7 +19,8 @@ package final class Replicas: Sendable {
     let registry = Snapshot(ReplicaRegistry())
     let sync: RecordSync
     private let proofs: ReplicaProofs
-    private let link: ReplicaLink
+    let link: ReplicaLink
+    let claims = ReplicaClaims()
     private let worker: Worker
     /// Ends when the stores agree with the log. Its value is the log's head then: other replicas fetch what is older.
     private let startup = Locked<Task<Int64, Never>?>(nil)
@@ -27,10 +28,10 @@ package final class Replicas: Sendable {
     /// Raised when this node is about to stop.
     package let isLeaving = Flag()
 
-    package init(_ secret: SiteSecret, _ records: RecordLog, _ meshState: MeshState, worker: Worker, log: Logger) {
+    package init(_ proofs: ReplicaProofs, _ records: RecordLog, _ meshState: MeshState, worker: Worker, log: Logger) {
         me = meshState.me
         sync = RecordSync(records, log: log)
-        proofs = ReplicaProofs(secret)
+        self.proofs = proofs
         link = ReplicaLink(proofs, meshState)
         visits = ReplicaVisits(meshState, log: log)
         self.worker = worker
@@ -50,6 +51,7 @@ package final class Replicas: Sendable {
         }
         complete.answer(Self.merge) { [sync] changes, _ in await sync.merge(changes) }
         complete.answer(ReplicaVisits.status) { _, _ in await self.visits.status(of: self) }
+        complete.answer(ReplicaClaims.question) { [claims, me] name, node in claims.yields(name, to: node, at: me) }
         registry.replace(with: complete)
         let task = Task.detached { [self] in
             let remembered = (try? await records.members()) ?? [:]

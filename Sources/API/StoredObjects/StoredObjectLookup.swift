@@ -112,10 +112,11 @@ extension NodeAPI {
                 let id = StoredObjectID(query.id),
                 id.storingNode == self.meshState.me || (id.storingNode.site == self.meshState.me.site && id.kind.isMovable)
             else { return .refusal(400, "bad_question", "not a valid query for an object stored on this node") }
-            let requester = StoredObjectRequester(
+            var requester = StoredObjectRequester(
                 user: user.identity, endUser: user.endUser, entry: call.peer,
                 isOurs: call.peer.site == self.meshState.me.site,
                 proof: OwnershipProof.decode(query.proof), memory: self.memory.account(of: user.identity.username))
+            requester.isAtReplica = call.isFromReplica
             return await self.handle(query, id, requester)
         }
     }
@@ -165,6 +166,8 @@ package struct StoredObjectRequester: Sendable {
     /// SHA-256 of the static token that the user presented to this node, or that created their API key. Nil for other kinds of token or another
     /// entry node.
     package var token: SHA256Digest?
+    /// Whether the entry node is this one, or has proved to be its replica.
+    package var isAtReplica = true
 
     package func owns(_ owner: ResourceOwner) -> Bool {
         if user.isStatic {

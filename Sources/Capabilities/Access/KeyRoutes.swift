@@ -9,6 +9,7 @@ import Routing
 import Selection
 import Storage
 import Transport
+import Trust
 
 extension AccessCapability {
     func registerKeys(in registry: inout Registry) {
@@ -103,8 +104,7 @@ extension AccessCapability {
         if let project = request.limits.project, let projects = api.projects {
             try api.check(project, projects.membership(of: caller.user.identity))
         }
-        let created = try await keys.make(
-            request, for: caller.user.identity, token: caller.token, nowSeconds: wallSeconds())
+        let (created, away) = try await createKey(request, for: caller.user.identity, token: caller.token)
         audit.record(
             .operator, actor: caller.user.identity.auditName, subject: "key \(created.key.id)",
             detail: "made, until \(Timestamp.text(seconds: created.key.expiresAt))")
@@ -112,7 +112,16 @@ extension AccessCapability {
         let warnings = keys.lifetimeWarnings(
             of: created.key, asked: request.expiresInSeconds, nowSeconds: created.key.createdAt)
         let response = CreatedKey(KeySecret(key: created.text, warnings: warnings), describe(created.key, tokensToday: 0))
-        await call.respond(Replicated(response, away: await api.shareChanges()), status: 201)
+        await call.respond(Replicated(response, away: away), status: 201)
+    }
+
+    /// A user's limit on keys holds at all replicas together.
+    func createKey(_ request: CreateKeyRequest, for user: UserIdentity, token: SHA256Digest? = nil) async throws(APIError)
+        -> (value: (key: APIKey, text: String), away: [String])
+    {
+        try await api.changeExclusively("keys of \(user.subject)") { () throws(APIError) in
+            try await access.keys.make(request, for: user, token: token, nowSeconds: wallSeconds())
+        }
     }
 
     /// `POST /mesh/keys/{id}/extend`: the key's holder changes nothing.

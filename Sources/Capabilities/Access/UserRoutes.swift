@@ -74,7 +74,9 @@ extension AccessCapability {
                 "access rules still name \(name), who was removed, and would apply to a new user: choose another name, "
                     + "or take it out of the rules first")
         }
-        let user = try await users.add(name, by: call.actor, nowSeconds: wallSeconds())
+        let (user, _) = try await api.changeExclusively("name \(name)") { () throws(APIError) in
+            try await users.add(name, by: call.actor, nowSeconds: wallSeconds())
+        }
         audit.record(.operator, actor: call.actor, subject: "user \(name)", detail: "added, as \(user.identity.subject)")
         try await letIn(user, request, call)
     }
@@ -168,11 +170,13 @@ extension AccessCapability {
         var key: String?
         var warnings = obstacles(for: user)
         let expiresAt: UInt64
+        let away: [String]
         if request.key == true {
-            let created = try await access.keys.make(
-                CreateKeyRequest(name: user.name, expiresInSeconds: seconds), for: user.identity, token: user.token,
-                nowSeconds: now)
-            warnings += access.keys.lifetimeWarnings(of: created.key, asked: seconds, nowSeconds: now)
+            let made = try await createKey(
+                CreateKeyRequest(name: user.name, expiresInSeconds: seconds), for: user.identity, token: user.token)
+            let created = made.value
+            away = made.away
+            warnings += access.keys.lifetimeWarnings(of: created.key, asked: seconds, nowSeconds: created.key.createdAt)
             key = created.text
             expiresAt = created.key.expiresAt
             audit.record(
@@ -180,8 +184,12 @@ extension AccessCapability {
                 detail: "made for \(user.name), until \(Timestamp.text(seconds: expiresAt))")
         } else {
             expiresAt = now + (seconds ?? WayIn.defaultLinkSeconds)
+            let made = try await api.changeExclusively(user.linkClaim) { () throws(APIError) in
+                try await users.makeLink(for: user, expiresAt: expiresAt)
+            }
+            away = made.away
             // Browsers send no fragment, so the secret reaches neither a chat program's preview nor a proxy's log.
-            link = "\(api.url)\(NodeAPI.userPagePath)#link=\(try await users.makeLink(for: user, expiresAt: expiresAt))"
+            link = "\(api.url)\(NodeAPI.userPagePath)#link=\(made.value)"
             audit.record(
                 .operator, actor: call.actor, subject: "user \(user.name)",
                 detail: "link made, until \(Timestamp.text(seconds: expiresAt))")
@@ -191,7 +199,7 @@ extension AccessCapability {
         invitation.key = key
         invitation.certificate = api.root(for: WebAddress(api.url)?.host)
         invitation.warnings = warnings
-        await call.respond(Replicated(invitation, away: await api.shareChanges()), status: 201)
+        await call.respond(Replicated(invitation, away: away), status: 201)
     }
 
     // MARK: Rules

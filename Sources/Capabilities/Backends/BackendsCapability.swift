@@ -365,7 +365,9 @@ package final class BackendsCapability: Capability {
                         await mesh.publishCatalog()
                         self.markProbed(backends.servers.count + index)
                     }
-                }, onJobs: onNodeTime, log: { log.warnThrottled("endpoint \($0.prefix(60))", $0) })
+                },
+                onJobs: { [onNodeTime] jobs in onNodeTime(jobs.map { $0.ownPart(among: entry.models) }) },
+                log: { log.warnThrottled("endpoint \($0.prefix(60))", $0) })
             monitor.start(on: workers[index % workers.count])
         }
         globus?.registerFunctions(

@@ -6,6 +6,7 @@ import Glibc
 import Globus
 import Gossip
 import LocalModels
+import Routing
 import Trust
 
 /// The limits that a node divides with those replicas of its site that use the same servers, or the same client of Globus Compute.
@@ -34,7 +35,9 @@ struct SharedBackends {
         else { return nil }
         let name = SHA256Digest.of("\(entry.id) \(servers)").hex.prefix(32)
         let dividesSlots = !Self.measuresSlots(entry.backend)
-        return SharedLimit(name: "slots \(name)") { model.gate.setShare($0, dividesSlots: dividesSlots) }
+        return SharedLimit(name: "slots \(name)", held: model.gate.runningCount) {
+            model.gate.setShare($0, dividesSlots: dividesSlots)
+        }
     }
 
     /// Whether the slots are only measured, as each replica does for its own requests.
@@ -68,4 +71,13 @@ struct SharedBackends {
         stat("/proc/self/ns/net", &network)
         return "\(Digest.hex(boot)) \(network.st_ino)"
     }()
+}
+
+extension ScheduledJob {
+    /// Each replica sees all jobs of an endpoint, and reports add up what the replicas have recorded.
+    func ownPart(among models: [LocalModel]) -> ScheduledJob {
+        var part = self
+        part.nodes /= Double(models.first { $0.id == model }?.gate.replicaCount ?? 1)
+        return part
+    }
 }

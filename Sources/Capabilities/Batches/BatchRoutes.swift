@@ -43,18 +43,29 @@ extension BatchesCapability {
         registry.route(
             "allBatches", .get, "/mesh/batches", role: .viewer, handler: listAllBatches,
             .init(
-                .mesh, "All users' batches at this node: the unfinished first, then the newest",
+                .mesh, "All users' batches at this node and its replicas: the unfinished first, then the newest",
                 text: "At most \(Self.maxListedBatches), and without their content.",
-                response: .of(NodeBatches.self)))
+                response: .of(Replicated<NodeBatches>.self)))
+        registry.replicas.answer(Self.allBatches) { _, _ in ownBatches }
     }
 
     private static let maxListedBatches = 200
+    private static let allBatches = ReplicaQuestion<Bool, [NodeBatches.Batch]>("allBatches")
 
     private func listAllBatches(_ call: HTTPCall) async throws(APIError) {
-        let jobs = try requireManager().all.map { (rank: $0.state.status.isFinal ? 0 : 1, job: $0) }
+        _ = try requireManager()
+        let all = await api.merge(ownBatches, with: Self.allBatches, true, limit: Self.maxListedBatches) {
+            ($0.status.isFinal ? 0 : 1, $0.created_at, $0.id) > ($1.status.isFinal ? 0 : 1, $1.created_at, $1.id)
+        }
+        await call.respond(Replicated(NodeBatches(all.items), away: all.away))
+    }
+
+    private var ownBatches: [NodeBatches.Batch] {
+        let jobs = (manager?.all ?? []).map { (rank: $0.state.status.isFinal ? 0 : 1, job: $0) }
             .sorted { ($0.rank, $0.job.manifest.createdAt, $0.job.id) > ($1.rank, $1.job.manifest.createdAt, $1.job.id) }
-        let listed = jobs.prefix(Self.maxListedBatches).map(\.job)
-        await call.respond(NodeBatches(listed.map { NodeBatches.Batch($0.object, of: $0.manifest.owner.username) }))
+        return jobs.prefix(Self.maxListedBatches).map {
+            NodeBatches.Batch($0.job.object, of: $0.job.manifest.owner.username)
+        }
     }
 
     /// `/v1/batches`: lists the caller's batches, or creates one.

@@ -35,7 +35,10 @@ package struct FirstCapability: Capability {
                 response: ["stop": .boolean]))
         registerFederated(in: &registry)
         registry.resources[.siteBatch] = handleSiteBatchQuery
-        if let siteBatches { registry.personalData.append(siteBatches.store) }
+        registry.replicas.passedRequests[Self.passedReport] = receivePassedReport
+        guard let store = siteBatches?.store else { return }
+        registry.personalData.append(store)
+        registry.replicas.answer(SiteBatches.activeInputs) { subject, _ in try? await store.activeInputs(of: subject) }
     }
 
     package func start() { siteBatches?.start() }

@@ -1,6 +1,7 @@
 import API
 import APITypes
 import Base
+import Gossip
 import NodeCore
 import OperatingSystem
 import Routing
@@ -12,37 +13,63 @@ extension UsageCapability {
         registry.route(
             "ownFailures", .get, "/v1/usage/failures", role: .user, handler: listFailures,
             .init(
-                .models, "Your latest failed requests at this node, newest first",
+                .models, "Your latest failed requests, newest first",
                 text: "At most \(UserFailures.maxPerUser), since the node's start. An API key sees only its own requests. "
                     + "`model` is null for a request that was rejected before routing.",
-                response: ["failures": [.of(FailedRequest.self)]]))
+                response: ["failures": [.of(FailedRequest.self)], "replicasAway": .replicasAway]))
         registry.route(
             "failures", .get, "/mesh/failures", role: .viewer, handler: listAllFailures,
             .init(
-                .mesh, "Users' latest failed requests at this node, newest first",
+                .mesh, "Users' latest failed requests, newest first",
                 text: "They include those that were rejected before routing, and so have no receipt.",
                 query: [.init(name: "user", text: "only this user"), .init(name: "id", text: "only this `X-Request-Id`")],
-                response: ["failures": [.of(FailedRequest.OfUser.self)]]))
+                response: ["failures": [.of(FailedRequest.OfUser.self)], "replicasAway": .replicasAway]))
         registry.personalData.append(api.recorder.recent.byUser)
+        registry.replicas.answer(Self.usersFailures) { asker, _ in failures(of: asker) }
+        registry.replicas.answer(Self.allFailures) { filter, _ in failures(matching: filter) }
+    }
+
+    private struct Asker: Codable {
+        let user: UserIdentity
+        let key: String?
+    }
+
+    private struct FailureFilter: Codable {
+        let user: String?
+        let id: String?
     }
 
     private static let maxListedFailures = 100
+    private static let usersFailures = ReplicaQuestion<Asker, [FailedRequest]>("ownFailures")
+    private static let allFailures = ReplicaQuestion<FailureFilter, [FailedRequest.OfUser]>("failures")
 
     private func listFailures(_ call: HTTPCall) async {
         guard let caller = call.caller else { return }
-        let failures = api.recorder.recent.byUser.list(of: caller.user.identity).filter {
-            caller.key == nil || $0.key == caller.key?.id
+        let asker = Asker(user: caller.user.identity, key: caller.key?.id)
+        let all = await api.merge(failures(of: asker), with: Self.usersFailures, asker, limit: UserFailures.maxPerUser) {
+            $0.at > $1.at
         }
-        await call.respond(["failures": failures.map(\.response)])
+        await call.respond(Replicated(["failures": all.items], away: all.away))
+    }
+
+    private func failures(of asker: Asker) -> [FailedRequest] {
+        api.recorder.recent.byUser.list(of: asker.user).filter { asker.key == nil || $0.key == asker.key }.map(\.response)
     }
 
     private func listAllFailures(_ call: HTTPCall) async {
-        let user = call.exchange.query("user")?.lowercased()
-        let id = call.exchange.query("id")
-        let found = api.recorder.recent.byUser.all { name, failure in
-            (user == nil || name.lowercased() == user) && (id == nil || failure.requestID == id)
+        let filter = FailureFilter(user: call.exchange.query("user")?.lowercased(), id: call.exchange.query("id"))
+        let own = failures(matching: filter)
+        let all = await api.merge(own, with: Self.allFailures, filter, limit: Self.maxListedFailures) {
+            $0.second.at > $1.second.at
         }
-        await call.respond(["failures": found.prefix(Self.maxListedFailures).map { $0.failure.response.of($0.user) }])
+        await call.respond(Replicated(["failures": all.items], away: all.away))
+    }
+
+    private func failures(matching filter: FailureFilter) -> [FailedRequest.OfUser] {
+        let found = api.recorder.recent.byUser.all { name, failure in
+            (filter.user == nil || name.lowercased() == filter.user) && (filter.id == nil || failure.requestID == filter.id)
+        }
+        return found.prefix(Self.maxListedFailures).map { $0.failure.response.of($0.user) }
     }
 }
 

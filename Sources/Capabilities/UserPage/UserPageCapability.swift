@@ -157,6 +157,11 @@ package struct UserPageCapability: Capability {
         static let maxBodyBytes = 1024
     }
 
+    private static let linkEnded = APIError(
+        403, type: "permission_error", code: "link_ended",
+        "This link has been used, has expired or is incomplete. Ask for a new one: the operator makes it with meshnode users link."
+    )
+
     private func logInWithLink(_ call: HTTPCall) async throws(APIError) {
         try api.requireUserPage()
         guard let request = JSONCoding.decode(LinkRequest.self, try await call.body(limit: LinkRequest.maxBodyBytes)) else {
@@ -164,16 +169,16 @@ package struct UserPageCapability: Capability {
         }
         // Another replica may have made the link, or used it, while it could not reach this one.
         await api.catchUp()
-        guard let login = try await api.keys?.users?.logIn(withLink: request.secret, nowSeconds: wallSeconds()) else {
-            throw APIError(
-                403, type: "permission_error", code: "link_ended",
-                "This link has been used, has expired or is incomplete. Ask for a new one: the operator makes it with meshnode users link."
-            )
+        guard let users = api.keys?.users, let user = users.user(withLink: request.secret, nowSeconds: wallSeconds()) else {
+            throw Self.linkEnded
         }
+        let used = try await api.changeExclusively(user.linkClaim) { () throws(APIError) in
+            try await users.logIn(withLink: request.secret, nowSeconds: wallSeconds())
+        }
+        guard let login = used.value else { throw Self.linkEnded }
         let address = api.clientAddress(call.exchange)?.host ?? "unknown"
         audit.record(
             .operator, actor: login.user.name, subject: "user \(login.user.name)", detail: "link used, from \(address)")
-        await api.shareChanges()
         await call.respond(SessionResponse(token: login.token, expiresAt: login.expiresAt), status: 201)
     }
 

@@ -112,12 +112,15 @@ package struct NodeClient {
         guard body.suffix(Self.maxReplicasBytes).contains("\"replicasAway\"".utf8),
             let away = JSONCoding.decode(ReplicasAway.self, body)?.replicasAway
         else { return }
-        let effect =
-            switch (method, path) {
-            case ("GET", _): "what only they have is missing here"
-            case (_, "/mesh/purge"): "purge again once they are back"
-            default: "the change holds there once they have caught up"
-            }
+        switch (method, path) {
+        case ("GET", _): Self.note(replicasAway: away)
+        case (_, "/mesh/purge"): Self.note(replicasAway: away, "purge again once they are back")
+        default: Self.note(replicasAway: away, "the change holds there once they have caught up")
+        }
+    }
+
+    static func note(replicasAway away: [String], _ effect: String = "what only they have is missing here") {
+        guard !away.isEmpty else { return }
         Output.note("these replicas were not reached: \(Quoting.message(away.joined(separator: ", "))); \(effect)")
     }
 

@@ -148,7 +148,8 @@ public struct QuotaReport: Sendable, Equatable {
 
     /// Returns nil if the account's window has ended or nothing was taken, lent or borrowed.
     init?(_ account: QuotaAccount, wall: UInt64) {
-        guard !account.isOver(now: wall), account.takenAtSite + account.lent + account.lentAhead + account.borrowed > 0 else {
+        guard !account.isOver(now: wall), account.takenAtSite + account.lent + account.lentAhead + account.borrowed > 0
+        else {
             return nil
         }
         status = account.status(now: wall)

@@ -103,6 +103,9 @@ struct NodeParts {
                     "direct: \(use.requestID) of \(use.user) for \(use.model) goes to the endpoint of \(site), whose node is offline"
                 )
             },
+            replicaProofs: environment.siteSecret.map {
+                ReplicaProofs(requestKey: $0.key(for: .requestProof), responseKey: $0.key(for: .responseProof))
+            },
             seed: UInt64.random(in: 0 ... .max))
         let requestRecorder = RequestRecorder(
             state, receipts: recorder.ring, journal: recorder.journal, signsRecords: recorder.requests != nil,
@@ -128,8 +131,8 @@ struct NodeParts {
         settings.formerNames = configuration.formerNames.map(\.id)
         settings.storesResponsesByDefault = configuration.responses.storeByDefault
         var replicas: Replicas?
-        if let secret = environment.siteSecret, let records = environment.records {
-            replicas = Replicas(secret, records, path.state, worker: workers[0], log: log)
+        if let proofs = path.state.replicaProofs, let records = environment.records {
+            replicas = Replicas(proofs, records, path.state, worker: workers[0], log: log)
         }
         return NodeAPI(
             settings, access.identification(configuration, apiURL: ports.apiURL), path: path, memory: ports.memory,

@@ -178,6 +178,11 @@ final class Forwarder: Sendable {
             RequestWriter.start(
                 request, to: peer, queues: queues,
                 identity: peers.assertion(of: request, for: peer, over: connection.stream), connection)
+            if peer.isReplica, peer.variant.policy == "local" {
+                for (name, value) in peers.replicaFields(for: peer.node, over: connection.stream) {
+                    connection.field(name, value)
+                }
+            }
             let party: HeaderForwarding.Party = peer.node.siteName == state.me.siteName ? .ownServer : .otherSite
             return RequestWriter.finish(request, to: connection, call.destination, party, headers)
         }

@@ -28,6 +28,15 @@ public final class PeerClient: Sendable {
             endUser: user.endUser, nowSeconds: wallSeconds(), link: stream.contextName)
     }
 
+    /// The header that shows a node of this site that this one has the site's secret. Empty for any other node.
+    @inline(never)
+    func replicaFields(for node: NodeID, over stream: Stream) -> [(StaticString, String)] {
+        guard node.siteName == state.me.site, let proofs = state.replicaProofs, let binding = stream.channelBinding else {
+            return []
+        }
+        return [(ReplicaProofs.field, proofs.ofRequest(on: binding))]
+    }
+
     /// Sends a user's request to another node, on one of its `MeshRoute`s for users.
     ///
     /// - Parameters:
@@ -56,6 +65,7 @@ public final class PeerClient: Sendable {
                         link: stream.contextName)
                 else { return [] }
                 return [("Meshnode-Identity", String(decoding: token, as: UTF8.self))]
+                    + replicaFields(for: node, over: stream)
             })
     }
 

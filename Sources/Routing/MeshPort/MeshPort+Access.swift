@@ -36,6 +36,11 @@ extension MeshPort {
             ? .admitted(user) : .rejected
     }
 
+    /// Whether a request comes from a node of this site that has proved the site's secret.
+    func isFromReplica(_ exchange: HTTPExchange, _ peer: NodeID) -> Bool {
+        peer.siteName == state.me.site && state.replicaProofs?.isProven(exchange) == true
+    }
+
     func checkAssurance(of model: LocalModel) throws(IdentityRefusal) {
         if model.served.variant.highAssurance { throw .highAssurance(api: state.view.mesh[state.me]?.identity?.api) }
     }

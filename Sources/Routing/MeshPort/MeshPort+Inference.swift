@@ -88,7 +88,7 @@ extension MeshPort {
         inFlight.setUser(user)
         if isBlocked(inFlight) {
             await refuseBlocked(exchange, model)
-        } else if let reason = reasonToRefuse(model, to: peer) {
+        } else if let reason = reasonToRefuse(model, to: peer, exchange) {
             await refuse(exchange, model, reason)
         } else {
             let request = fields.request(
@@ -169,10 +169,10 @@ extension MeshPort {
 
     /// Why a model is currently unavailable to another node, or nil if it is available.
     @inline(never)
-    func reasonToRefuse(_ model: LocalModel, to peer: NodeID) -> String? {
+    func reasonToRefuse(_ model: LocalModel, to peer: NodeID, _ exchange: HTTPExchange) -> String? {
         let served = model.served
         if served.variant.state != .running { return "not_running" }
-        if served.variant.policy == "local", peer.siteName != state.me.site { return "local_only" }
+        if served.variant.policy == "local", !isFromReplica(exchange, peer) { return "local_only" }
         return state.isStopping || state.view.mesh.isDraining(state.me) ? "draining" : nil
     }
 

@@ -9,7 +9,7 @@ extension MeshPort {
     /// - Parameter link: the link with the peer's federation, if that is another one.
     func start(_ exchange: HTTPExchange, _ peer: NodeID, link: LinkedFederation? = nil) async {
         guard let name = exchange.text(named: "meshnode-model"), let model = models.current[name],
-            model.variant.policy != "local" || peer.siteName == state.me.site, link?.offers(model.variant) != false
+            model.variant.policy != "local" || isFromReplica(exchange, peer), link?.offers(model.variant) != false
         else {
             return await refuse(exchange, nil, "no_such_model")
         }

@@ -59,7 +59,7 @@ extension MeshPort {
         else {
             return nil
         }
-        if let reason = reasonToRefuse(model, to: peer) {
+        if let reason = reasonToRefuse(model, to: peer, exchange) {
             await refuse(exchange, model, reason)
             return nil
         }

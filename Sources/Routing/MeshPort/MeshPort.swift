@@ -195,7 +195,7 @@ public final class MeshPort: HTTPHandler {
             let response = await route.handler(
                 MeshCall(
                     peer: peer, certificate: exchange.stream.peerCertificate ?? [], body: Array(exchange.headBytes[range]),
-                    user: user))
+                    user: user, isFromReplica: isFromReplica(exchange, peer)))
             await exchange.respond(status: response.status, contentType: response.contentType, body: response.body)
             withExtendedLifetime(response) {}
         } catch { await sendError(exchange, error.status, "bad_body", error.reason) }

@@ -144,7 +144,8 @@ public final class QuotaRules: Sendable {
             reservation.undo()
             guard mesh_monotonic_ns() >= deadline else { continue }
             let status = meter.status(now: now)
-            throw QuotaRefusal(meter, .busy, status, demand.tokens, site: site, appliedQuotas: AppliedQuotas(meters, at: now))
+            throw QuotaRefusal(
+                meter, .busy, status, demand.tokens, site: site, appliedQuotas: AppliedQuotas(meters, at: now))
         }
     }
 

@@ -190,7 +190,8 @@ public final class ReplicaQuotas: Sendable {
             return question.counts.map { state.ahead(of: question.ticket, at: $0.key) }
         }
         merge(question.counts)
-        return Answer(process: process, counts: question.counts.map { ledger.tally(of: $0.key, limit: $0.limit) }, ahead: ahead)
+        return Answer(
+            process: process, counts: question.counts.map { ledger.tally(of: $0.key, limit: $0.limit) }, ahead: ahead)
     }
 
     /// All that this replica knows, for one that is new or has been away.

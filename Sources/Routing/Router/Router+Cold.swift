@@ -245,8 +245,9 @@ extension Router {
                     deadline: min(request.loop.now &+ 10_000_000_000, request.deadline),
                     checkPeer: { (stream) throws(TransportError) in try stream.checkPeer(is: candidate.node) },
                     identify: { stream -> [(StaticString, String)] in
-                        guard let token = peers.assertion(of: request, for: candidate, over: stream) else { return [] }
-                        return [("Meshnode-Identity", String(decoding: token, as: UTF8.self))]
+                        let proof = peers.replicaFields(for: candidate.node, over: stream)
+                        guard let token = peers.assertion(of: request, for: candidate, over: stream) else { return proof }
+                        return [("Meshnode-Identity", String(decoding: token, as: UTF8.self))] + proof
                     })
                 guard response.status != 202 else { return nil }
                 return StartRefusal(status: response.status, body: response.body)

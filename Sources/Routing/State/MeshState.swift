@@ -19,6 +19,8 @@ public final class MeshState: Sendable {
     public let blocks: Blocks
     /// The quota rules, if any.
     public let quotas: QuotaRules?
+    /// Nil unless the node has the site's secret.
+    package let replicaProofs: ReplicaProofs?
     let prefixes = PrefixIndex()
     /// Counts the open requests of this node's own users.
     let heavyUsers = Locked(HeavyUsers())
@@ -42,11 +44,13 @@ public final class MeshState: Sendable {
     private let hasStop = Atomic(false)
     let seed: UInt64
 
-    public init(
+    package init(
         me: NodeID, choice: Choice = Choice(), policies: RoutingPolicies = RoutingPolicies(),
         timeouts: ForwardTimeouts = ForwardTimeouts(), blocks: Blocks = Blocks(), quotas: QuotaRules? = nil,
-        bodies: BodyCache = BodyCache(within: MemoryBudget(bytes: 0)), directUses: DirectUses = DirectUses(), seed: UInt64
+        bodies: BodyCache = BodyCache(within: MemoryBudget(bytes: 0)), directUses: DirectUses = DirectUses(),
+        replicaProofs: ReplicaProofs? = nil, seed: UInt64
     ) {
+        self.replicaProofs = replicaProofs
         self.me = me
         self.choice = choice
         self.policies = policies
@@ -66,7 +70,7 @@ public final class MeshState: Sendable {
         current.withLock { $0 = view }
     }
 
-    var isStopping: Bool { hasStop.load(ordering: .relaxed) }
+    package var isStopping: Bool { hasStop.load(ordering: .relaxed) }
 
     func begin(_ nodeStop: NodeStop) {
         stop.withLock { $0 = nodeStop }

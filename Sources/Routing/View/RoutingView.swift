@@ -71,6 +71,7 @@ public struct RoutingViewBuilder {
     public let me: NodeID
     /// What this node serves itself.
     public var local: [LocalModel]
+    public var hasSiteSecret = false
     private let makeUpstream: (MeshLocation, Upstream?) -> Upstream?
     private let makeDirect: (NodeID, Variant, DirectOffer) -> LocalModel?
     private let vouches: (String) -> [String]?
@@ -139,7 +140,8 @@ public struct RoutingViewBuilder {
                     Candidate(
                         node: node.id, isLocal: false, nodeState: node.state, isDraining: identity.draining,
                         variant: variant,
-                        load: load, vouching: vouching, api: identity.api), .peer(upstream))
+                        load: load, vouching: vouching, api: identity.api,
+                        isReplica: hasSiteSecret && vouching.isOwn), .peer(upstream))
                 if let direct = direct(node, variant, vouching) { table.directs[variant.id, default: []].append(direct) }
             }
         }

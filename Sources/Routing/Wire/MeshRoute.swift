@@ -12,8 +12,11 @@ public struct MeshCall: Sendable {
     public let body: [UInt8]
     /// The user that the peer vouches for. Nil on routes that are not for users.
     public let user: RequestUser?
+    /// Whether the sender has proved this site's secret.
+    public let isFromReplica: Bool
 
-    public init(peer: NodeID, certificate: [UInt8], body: [UInt8], user: RequestUser? = nil) {
+    public init(peer: NodeID, certificate: [UInt8], body: [UInt8], user: RequestUser? = nil, isFromReplica: Bool = false) {
+        self.isFromReplica = isFromReplica
         self.peer = peer
         self.certificate = certificate
         self.body = body

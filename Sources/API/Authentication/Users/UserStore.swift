@@ -95,6 +95,11 @@ package actor UserStore {
         }
     }
 
+    /// The user whom a link would log in.
+    package nonisolated func user(withLink text: String, nowSeconds: UInt64) -> LocalUser? {
+        find(.link, .of(text), nowSeconds: nowSeconds)?.user
+    }
+
     private nonisolated func find(_ kind: UserSecret.Kind, _ digest: SHA256Digest, nowSeconds: UInt64)
         -> (secret: UserSecret, user: LocalUser)?
     {
@@ -272,6 +277,11 @@ package actor UserStore {
         log.finding(.storage).error("the local users cannot be saved: reason=\(error.message)")
         return .unsaved(what, error)
     }
+}
+
+extension LocalUser {
+    /// The name under which replicas take turns to make or use this user's link.
+    package var linkClaim: String { "link of \(id)" }
 }
 
 /// Purging removes the user.

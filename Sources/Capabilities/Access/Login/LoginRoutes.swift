@@ -186,7 +186,6 @@ extension AccessCapability {
     /// submit it.
     func makeKeyByForm(_ call: HTTPCall) async throws(APIError) {
         _ = try webLogins()
-        guard let keys = api.keys else { return }
         let exchange = call.exchange
         let range: Range<Int>
         do throws(HTTPSyntaxError) {
@@ -207,14 +206,13 @@ extension AccessCapability {
             let caller = Caller(user: RequestUser(identity), role: .user)
             var needs = RequestNeeds(model: "")
             try api.admit(caller, &needs)
-            // `make` checks the role rules.
-            let created = try await keys.make(request, for: identity, nowSeconds: wallSeconds())
+            // This checks the role rules.
+            let created = try await createKey(request, for: identity).value
             let expires = Timestamp.text(seconds: created.key.expiresAt)
             audit.record(
                 .operator, actor: identity.auditName, subject: "key \(created.key.id)",
                 detail: "made at the login page, until \(expires)")
             log.info("key \(created.key.id) created by \(identity.username) at the login page")
-            await api.shareChanges()
             await show(
                 call, 200, LoginPage.created(key: created.text, apiURL: api.url, expires: expires))
         } catch { await show(call, error.status, LoginPage.failed(error.message)) }

@@ -60,11 +60,11 @@ extension FirstCapability {
         if !requester.isOurs { try await chargePeerQuotas(of: user, from: requester.entry, "\(id)", model: model) }
         let terms = SiteBatches.Terms(
             user: user, proof: requester.proof, token: requester.token,
-            key: requester.entry == meshState.me ? arguments["key"] : nil, label: label, entry: requester.entry,
+            key: requester.isAtReplica ? arguments["key"] : nil, label: label, entry: requester.entry,
             refusesURLs: !requester.isOurs && !variant.fetchesForGuests)
         let batch = try await batches.begin(
             request, id, under: terms, cluster: arguments["cluster"] ?? meshState.me.site,
-            framework: arguments["framework"] ?? "vllm")
+            framework: arguments["framework"] ?? "vllm", at: api)
         // The ID already belongs to another user's batch.
         guard requester.owns(batch.owner) else { throw APIError(noBatch: "\(id)") }
         return batch
@@ -92,7 +92,8 @@ extension FirstCapability {
             throw APIError(404, code: "model_not_found", "this node has no model \(model.prefix(200))")
         }
         let variant = local.variant
-        if !requester.isOurs, variant.policy == "local" || variant.highAssurance {
+        let isClosed = variant.policy == "local" && !requester.isAtReplica || variant.highAssurance && !requester.isOurs
+        if isClosed {
             throw APIError(403, code: "access_denied", "\(model) is only available through its own site's nodes")
         }
         if let refusal = variant.access.refusal(of: requester.user, nowSeconds: wallSeconds()) {
@@ -144,7 +145,30 @@ extension FirstCapability {
     /// `POST /resource_server/api/meshnode/batch/{id}`: receives progress from MeshNode's batch function and tells it whether to continue.
     func receiveBatchReport(_ call: HTTPCall) async throws(APIError) {
         let exchange = call.exchange
-        guard let id = StoredObjectID(String(exchange.path.dropFirst(SiteBatches.reportPath.utf8.count))),
+        let name = String(exchange.path.dropFirst(SiteBatches.reportPath.utf8.count))
+        // A load balancer may have chosen another replica than the batch's.
+        guard let node = StoredObjectID(name)?.storingNode, let replicas = api.replicas,
+            replicas.members.withLock({ $0.byNode[node] != nil })
+        else { return try await receiveReport(of: name, exchange) }
+        let fields: [(StaticString, String)] = [
+            ("Meshnode-Batch", name), ("Authorization", exchange.text(.authorization) ?? ""),
+        ]
+        let body = try await call.body(limit: SiteBatches.maxReportBytes)
+        await replicas.pass(
+            exchange, body: body, as: Self.passedReport, fields: fields, to: node, timeout: Self.passNanoseconds)
+    }
+
+    static let passedReport = "batchReport"
+    private static let passNanoseconds: UInt64 = 10_000_000_000
+
+    func receivePassedReport(_ exchange: HTTPExchange) async {
+        do throws(APIError) {
+            try await receiveReport(of: exchange.text(named: "meshnode-batch") ?? "", exchange)
+        } catch { await exchange.respond(status: error.status, contentType: "application/json", body: error.body) }
+    }
+
+    private func receiveReport(of name: String, _ exchange: HTTPExchange) async throws(APIError) {
+        guard let id = StoredObjectID(name),
             id.kind == .siteBatch,
             api.wasCalled(id.storingNode), let batches = siteBatches
         else {
@@ -165,8 +189,8 @@ extension FirstCapability {
             report = value
         } catch { return await exchange.refuse(error.status, "bad_request", error.reason) }
         switch try await batches.receiveReport("\(id)", token: token, report, refusal: refusal) {
-        case .proceed: await call.json(#"{"stop":false}"#)
-        case .stop: await call.json(#"{"stop":true}"#)
+        case .proceed: await exchange.respond(status: 200, contentType: "application/json", body: #"{"stop":false}"#)
+        case .stop: await exchange.respond(status: 200, contentType: "application/json", body: #"{"stop":true}"#)
         case .wrongToken:
             api.callbackCounters.refused.add(1, ordering: .relaxed)
             await exchange.refuse(401, "wrong_batch_token", "the batch's token is wrong")
@@ -178,16 +202,18 @@ extension FirstCapability {
     private func refusal(of batch: SiteBatch) -> String? {
         let identity = UserIdentity(subject: batch.owner.subject, username: batch.owner.username)
         let (entry, now) = (NodeID(batch.entry) ?? meshState.me, wallSeconds())
+        // Only a replica's word on a key is stored.
+        let isOwnUser = entry == meshState.me || batch.key != nil
         if let blocks = meshState.blocks.current {
             let onUser = blocks.user(of: RequestUser(identity, endUser: batch.endUser), nowSeconds: now)
             let onSender =
-                entry == meshState.me
+                isOwnUser
                 ? blocks.key(batch.key, of: identity, nowSeconds: now) : blocks.peer(entry, nowSeconds: now)
             if let block = onUser ?? blocks.model(batch.model, nowSeconds: now) ?? onSender {
                 return block.message(at: meshState.me)
             }
         }
-        guard entry == meshState.me, let keys = api.keys else { return nil }
+        guard isOwnUser, let keys = api.keys else { return nil }
         if let key = batch.key {
             switch keys.identify(id: key, nowSeconds: now) {
             case .caller: return nil

@@ -31,7 +31,7 @@ extension FirstCapability {
         let label = try api.label(under: terms)
         arguments["data_classes"] = label.classes.joined(separator: ",")
         arguments["data_sites"] = label.sites?.joined(separator: ",")
-        if storingNode == meshState.me { arguments["key"] = terms.caller.key?.id }
+        if storingNode.siteName == meshState.me.site { arguments["key"] = terms.caller.key?.id }
         // Require some remaining token quota. The site that runs the batch counts the actual usage once it is known.
         let quotas = try await api.takeQuotas(call, model: model, project: project, .any)
         let report: SiteBatchReport

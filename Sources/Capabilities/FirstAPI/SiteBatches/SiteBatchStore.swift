@@ -79,24 +79,38 @@ package actor SiteBatchStore {
 
     /// Adds a batch and deletes expired ones.
     ///
-    /// - Parameter maxActivePerUser: maximum active batches per user.
-    func add(_ batch: SiteBatch, maxActivePerUser: Int) throws(StorageError) -> InsertResult {
+    /// - Parameters:
+    ///   - maxActivePerUser: maximum active batches per user.
+    ///   - elsewhere: the user's `activeInputs` at the site's other replicas.
+    func add(_ batch: SiteBatch, maxActivePerUser: Int, elsewhere: [String: String] = [:]) throws(StorageError)
+        -> InsertResult
+    {
         try database.transaction { (database) throws(StorageError) -> InsertResult in
             var known = try database.prepare("SELECT 1 FROM batches WHERE id = ?1")
             try known.bind(1, batch.id)
             if try known.step() { return .alreadyExists }
-            var same = try database.prepare(
-                "SELECT id FROM batches WHERE inputFile = ?1 AND subject = ?2 AND endedAt IS NULL")
-            try same.bind(1, batch.inputFile)
-            try same.bind(2, batch.owner.subject)
-            if try same.step() { return .duplicateInput(id: same.text(0) ?? "") }
-            var count = try database.prepare("SELECT count(*) FROM batches WHERE subject = ?1 AND endedAt IS NULL")
-            try count.bind(1, batch.owner.subject)
-            guard try count.step(), count.integer(0) < maxActivePerUser else { return .limitReached }
+            let active = try Self.activeInputs(of: batch.owner.subject, database).merging(elsewhere) { own, _ in own }
+            if let same = active.first(where: { $0.value == batch.inputFile }) { return .duplicateInput(id: same.key) }
+            guard active.count < maxActivePerUser else { return .limitReached }
             try Self.insert(batch, database)
             try Self.deleteExpired(database, batch.owner.subject, now: Retention.seconds(batch.createdAt))
             return .inserted
         }
+    }
+
+    /// The input file of each of a user's active batches, by the batch's ID.
+    func activeInputs(of subject: String) throws(StorageError) -> [String: String] {
+        try Self.activeInputs(of: subject, database)
+    }
+
+    private static func activeInputs(of subject: String, _ database: borrowing Database) throws(StorageError)
+        -> [String: String]
+    {
+        var rows = try database.prepare("SELECT id, inputFile FROM batches WHERE subject = ?1 AND endedAt IS NULL")
+        try rows.bind(1, subject)
+        var inputs: [String: String] = [:]
+        while try rows.step() { inputs[rows.text(0) ?? ""] = rows.text(1) }
+        return inputs
     }
 
     private static func insert(_ batch: SiteBatch, _ database: borrowing Database) throws(StorageError) {

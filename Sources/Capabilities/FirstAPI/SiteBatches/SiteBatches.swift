@@ -22,6 +22,8 @@ package final class SiteBatches: Sendable {
     package let quotas: QuotaRules?
     private let tasks = Locked<[String: ComputeTask]>([:])
 
+    /// Asks for `SiteBatchStore.activeInputs` of a subject.
+    static let activeInputs = ReplicaQuestion<String, [String: String]>("activeInputs")
     /// How long a user waits for the Globus Compute task ID, in seconds.
     static let submitSeconds = 8.0
     /// Maximum age of a batch, as in FIRST. Older ones fail.
@@ -73,9 +75,10 @@ package final class SiteBatches: Sendable {
     /// Submits a file to the batch function.
     ///
     /// - Parameter id: chosen by the caller. A second call with the same id starts no second batch.
-    func begin(_ request: SiteBatchRequest, _ id: StoredObjectID, under terms: Terms, cluster: String, framework: String)
-        async throws(APIError) -> SiteBatch
-    {
+    func begin(
+        _ request: SiteBatchRequest, _ id: StoredObjectID, under terms: Terms, cluster: String, framework: String,
+        at api: NodeAPI
+    ) async throws(APIError) -> SiteBatch {
         let owner = ResourceOwner(terms.user, proof: terms.proof)
         // 1. Validate.
         guard let target = targets[request.model] else { throw APIError(noBatchesAt: cluster) }
@@ -108,7 +111,11 @@ package final class SiteBatches: Sendable {
         batch.key = terms.key
         batch.label = terms.label
         batch.endUser = terms.user.endUser
-        if let known = try await insert(batch, target) { return known }
+        let known = try await api.exclusively("batches of \(owner.subject)") { () throws(APIError) in
+            let elsewhere = await api.askReplicas(Self.activeInputs, owner.subject).answers.flatMap(\.answer)
+            return try await insert(batch, target, elsewhere: Dictionary(elsewhere) { first, _ in first })
+        }
+        if let known { return known }
         // 3. Submit.
         var compute = ComputeTaskRequest(
             endpoint: target.endpoint, function: function,
@@ -137,10 +144,12 @@ package final class SiteBatches: Sendable {
     /// Stores a new batch.
     ///
     /// - Returns: the existing batch if the ID is already stored, otherwise nil.
-    private func insert(_ batch: SiteBatch, _ target: SiteBatchTarget) async throws(APIError) -> SiteBatch? {
+    private func insert(_ batch: SiteBatch, _ target: SiteBatchTarget, elsewhere: [String: String])
+        async throws(APIError) -> SiteBatch?
+    {
         let result: SiteBatchStore.InsertResult
         do throws(StorageError) {
-            result = try await store.add(batch, maxActivePerUser: target.maxActivePerUser)
+            result = try await store.add(batch, maxActivePerUser: target.maxActivePerUser, elsewhere: elsewhere)
             if result == .alreadyExists { return try await store.find(batch.id) }
         } catch { throw unavailable(error) }
         switch result {

@@ -11,12 +11,17 @@ import Transport
 extension UsageCapability {
     func registerUsage(in registry: inout Registry) {
         registry.replicas.answer(Self.sums) { query, _ in query.by.isEmpty ? nil : try? await recorder.accounts.sums(query) }
+        registry.replicas.answer(Self.disputes) { limit, _ in try? await ownDisputes(limit: limit) }
+        registry.replicas.answer(Self.statements) { limit, _ in try? await ownStatements(limit: limit) }
         registry.route(
             "usage", .get, "/mesh/usage", role: .viewer, handler: showUsage,
             .init(
-                .mesh, "Usage recorded by this node, highest first",
-                text: "`entered`: what came to this node; `served`: what ran here. `more`: there are more rows.",
-                query: [.init(name: "scope", text: "default `entered`", schema: .enumeration(AccountScope.self))] + .usage,
+                .mesh, "Usage at this node and its replicas, highest first",
+                text: "`entered`: what came to them; `served`: what ran there. `more`: there are more rows.",
+                query: [
+                    .init(name: "scope", text: "default `entered`", schema: .enumeration(AccountScope.self)),
+                    .init(name: "partial", text: "`true` leaves out replicas that are away, instead of failing"),
+                ] + .usage,
                 response: .usage))
         registry.route(
             "ownUsage", .get, "/v1/usage", role: .user, handler: showOwnUsage,
@@ -34,16 +39,17 @@ extension UsageCapability {
             "disputes", .get, "/mesh/usage/disputes", role: .viewer, handler: showDisputes,
             .init(
                 .mesh, "Requests on which this node and another disagree, newest first",
-                text: "Each node counts from its own records.", query: .usageLimit, response: .of(DisputeList.self)))
+                text: "Each node counts from its own records.", query: .usageLimit,
+                response: .of(Replicated<DisputeList>.self)))
         registry.route(
             "statements", .get, "/mesh/usage/statements", role: .viewer, handler: showStatements,
             .init(
                 .mesh, "Other nodes' signed statements of their traffic with this node, newest first",
                 text: "`jws` is ES256, by the key of the node's certificate.", query: .usageLimit,
-                response: .of(StatementList.self)))
+                response: .of(Replicated<StatementList>.self)))
     }
 
-    /// `GET /mesh/usage?by=user,model&scope=entered|served&since=T&until=T&limit=N&offset=N`: usage according to this node's accounts.
+    /// `GET /mesh/usage?by=user,model&scope=entered|served&since=T&until=T&limit=N&offset=N`: usage according to the site's accounts.
     func showUsage(_ call: HTTPCall) async throws(APIError) {
         var query = try usageQuery(call.exchange, by: [.user])
         if let text = call.exchange.query("scope") {
@@ -52,7 +58,7 @@ extension UsageCapability {
             }
             query.scope = scope
         }
-        try await respond(call, query)
+        try await respond(call, query, mayBePartial: call.exchange.query("partial") == "true")
     }
 
     /// `GET /v1/usage`: the caller's own usage at this node and its replicas.
@@ -60,21 +66,12 @@ extension UsageCapability {
         var query = try usageQuery(call.exchange, by: [.model, .day])
         guard let user = call.caller?.user else { return }
         query.owner = ResourceOwner(subject: user.accountSubject, username: user.accountName)
-        guard api.replicas != nil else { return try await respond(call, query) }
-        // A row's place in the order is known only once all its parts are added.
-        var whole = query
-        whole.offset = 0
-        whole.limit = UsageQuery.maxRows
-        let own = try await queryAccounts { [whole] (usage) throws(StorageError) in try await usage.sums(whole) }
-        let others = await api.askReplicas(Self.sums, whole)
-        let json = Task.detached { [query] in
-            let sums = UsageSum.adding(own + others.answers.flatMap(\.answer))
-            return Self.json(Array(sums.dropFirst(query.offset)), query, replicasAway: others.away)
-        }
-        await call.json(await json.value)
+        try await respond(call, query, mayBePartial: true)
     }
 
     private static let sums = ReplicaQuestion<UsageQuery, [UsageSum]>("usage", timeoutSeconds: 8)
+    private static let disputes = ReplicaQuestion<Int, [DisputeList.Dispute]>("disputes")
+    private static let statements = ReplicaQuestion<Int, [StatementList.Entry]>("statements")
 
     /// `GET /mesh/usage/sites?since=T&until=T`
     func showSiteUsage(_ call: HTTPCall) async throws(APIError) {
@@ -144,13 +141,31 @@ extension UsageCapability {
         return number
     }
 
-    private func respond(_ call: HTTPCall, _ query: UsageQuery) async throws(APIError) {
-        // Fetch one extra row to detect whether there are more.
-        var extended = query
-        extended.limit += 1
-        let sums = try await queryAccounts { (usage) throws(StorageError) in try await usage.sums(extended) }
-        // Encode off the event loops: there may be thousands of rows.
-        await call.json(await Task.detached { Self.json(sums, query) }.value)
+    private func respond(_ call: HTTPCall, _ query: UsageQuery, mayBePartial: Bool) async throws(APIError) {
+        // One extra row shows whether there are more.
+        var asked = query
+        asked.limit += 1
+        let isMerged = api.replicas != nil
+        if isMerged {
+            // A row's place in the order is known only once all its parts are added.
+            asked.offset = 0
+            asked.limit = UsageQuery.maxRows + 1
+        }
+        let asking = Task.detached { [asked] in await api.askReplicas(Self.sums, asked) }
+        let own = try await queryAccounts { [asked] (usage) throws(StorageError) in try await usage.sums(asked) }
+        let others = await asking.value
+        guard mayBePartial || others.away.isEmpty else {
+            throw APIError(
+                replicasAway: others.away,
+                "its usage would be missing: try again, or accept that with --partial (partial=true)")
+        }
+        // There may be thousands of rows.
+        let json = Task.detached {
+            let sums =
+                isMerged ? Array(UsageSum.adding(own + others.answers.flatMap(\.answer)).dropFirst(query.offset)) : own
+            return Self.json(sums, query, replicasAway: others.away)
+        }
+        await call.json(await json.value)
     }
 
     /// Runs a query against this node's accounts.
@@ -167,7 +182,7 @@ extension UsageCapability {
         }
     }
 
-    private static func json(_ sums: [UsageSum], _ query: UsageQuery, replicasAway away: [String] = []) -> String {
+    private static func json(_ sums: [UsageSum], _ query: UsageQuery, replicasAway away: [String]) -> String {
         JSONWriter.object { root in
             root.objects("rows", sums.prefix(query.limit)) { row, sum in
                 for (part, name) in zip(query.by, sum.names) { row.field(part.rawValue, name) }
@@ -189,9 +204,16 @@ extension UsageCapability {
     /// `GET /mesh/usage/disputes?limit=N`: requests on which two nodes do not agree.
     func showDisputes(_ call: HTTPCall) async throws(APIError) {
         let limit = try number("limit", Self.usageLimitRange, call.exchange) ?? 1000
+        let all = await api.merge(try await ownDisputes(limit: limit), with: Self.disputes, limit, limit: limit) {
+            $0.foundAt > $1.foundAt
+        }
+        await call.respond(Replicated(DisputeList(disputes: all.items), away: all.away))
+    }
+
+    private func ownDisputes(limit: Int) async throws(APIError) -> [DisputeList.Dispute] {
         let disputes = try await queryAccounts { (usage) throws(StorageError) in try await usage.store.disputes(limit: limit)
         }
-        let rows = disputes.map { dispute in
+        return disputes.map { dispute in
             var row = DisputeList.Dispute(
                 foundAt: dispute.foundAt, at: dispute.at, requestID: dispute.requestID, model: dispute.model,
                 entry: dispute.entry, server: dispute.server, reason: dispute.reason.rawValue)
@@ -199,16 +221,22 @@ extension UsageCapability {
             row.theirs = dispute.theirs.map { DisputeList.Tokens(input: $0.input, output: $0.output) }
             return row
         }
-        await call.respond(DisputeList(disputes: rows))
     }
 
     /// `GET /mesh/usage/statements?limit=N`: other nodes' signed statements of the usage between them and this node.
     func showStatements(_ call: HTTPCall) async throws(APIError) {
         let limit = try number("limit", Self.usageLimitRange, call.exchange) ?? 1000
+        let all = await api.merge(try await ownStatements(limit: limit), with: Self.statements, limit, limit: limit) {
+            $0.at > $1.at
+        }
+        await call.respond(Replicated(StatementList(statements: all.items), away: all.away))
+    }
+
+    private func ownStatements(limit: Int) async throws(APIError) -> [StatementList.Entry] {
         let statements = try await queryAccounts { (usage) throws(StorageError) in
             try await usage.store.statements(limit: limit)
         }
-        let rows = statements.map { statement in
+        return statements.map { statement in
             var row = StatementList.Entry(at: statement.at, peer: statement.peer, jws: statement.jws)
             row.requests = statement.requests
             row.inputTokens = statement.inputTokens
@@ -216,7 +244,6 @@ extension UsageCapability {
             row.cachedTokens = statement.cachedTokens
             return row
         }
-        await call.respond(StatementList(statements: rows))
     }
 }
 

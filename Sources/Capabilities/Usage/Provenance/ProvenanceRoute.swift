@@ -13,33 +13,57 @@ extension UsageCapability {
                 .storedData, "A signed record of which site answered a request, and what it claimed to run",
                 text: "`{id}` is the request's `X-Request-Id`. `meshnode verify` checks it without a network.",
                 response: .anything))
+        registry.replicas.answer(Self.provenanceQuestion) { query, _ in await ownProvenance(query) }
     }
+
+    private struct ProvenanceQuery: Codable {
+        let id: String
+        /// Who asks; nil for an operator.
+        let subject: String?
+    }
+
+    private enum ProvenanceAnswer: Codable {
+        case signed(String)
+        case anothersRequest
+        case failed(ProvenanceFailure)
+    }
+
+    private static let provenanceQuestion = ReplicaQuestion<ProvenanceQuery, [ProvenanceAnswer]>(
+        "provenance", timeoutSeconds: 8)
 
     /// `GET /v1/provenance/ID`: the serving node's signed record of a request. Available to the requester and to operators.
     func showProvenance(_ call: HTTPCall) async throws(APIError) {
-        guard let signer = provenance else {
+        guard provenance != nil else {
             throw APIError(
                 404, code: "provenance_disabled", "this node does not store the data needed for provenance records")
         }
         let id = try pathID(call, after: "/v1/provenance/", "invalid id: expected the X-Request-Id of a response")
-        let requester: String?
-        do throws(ProvenanceFailure) { requester = try await signer.requester(of: id) } catch { throw APIError(error) }
-        guard let requester else {
+        let caller = try call.requireCaller()
+        let query = ProvenanceQuery(id: id, subject: caller.role >= .operate ? nil : caller.user.identity.subject)
+        var answer = await ownProvenance(query).first
+        if answer == nil { answer = try await api.find(Self.provenanceQuestion, query) }
+        switch answer {
+        case .signed(let record): await call.json(record)
+        case .failed(let failure): throw APIError(failure)
+        case .anothersRequest:
+            throw APIError(
+                403, type: "permission_error", code: "not_your_request",
+                "the record of a request is available only to its sender and to operators")
+        case nil:
             throw APIError(
                 .notFound(
                     "\(api.entry) has no record of an answered request \(id): ask the node named in the response's X-Mesh-Entry, which keeps it "
                         + "for a while"))
         }
-        guard let caller = call.caller,
-            caller.role >= .operate || caller.user.identity.subject == EndUser.owner(in: requester)
-        else {
-            throw APIError(
-                403, type: "permission_error", code: "not_your_request",
-                "the record of a request is available only to its sender and to operators")
-        }
-        let record: String
-        do throws(ProvenanceFailure) { record = try await signer.signedRecord(of: id) } catch { throw APIError(error) }
-        await call.json(record)
+    }
+
+    /// Empty unless the request has entered here.
+    private func ownProvenance(_ query: ProvenanceQuery) async -> [ProvenanceAnswer] {
+        do throws(ProvenanceFailure) {
+            guard let signer = provenance, let requester = try await signer.requester(of: query.id) else { return [] }
+            guard query.subject == nil || query.subject == EndUser.owner(in: requester) else { return [.anothersRequest] }
+            return [.signed(try await signer.signedRecord(of: query.id))]
+        } catch { return [.failed(error)] }
     }
 }
 

@@ -99,7 +99,7 @@ package struct ProvenanceSigner {
 }
 
 /// Why a record is unavailable, permanently or for now.
-enum ProvenanceFailure: Error, Sendable, Equatable {
+enum ProvenanceFailure: Error, Codable, Sendable, Equatable {
     /// The node that ran the request, at this site, is unreachable.
     case unreachable(site: String)
     /// No record exists. The string explains why to the user.

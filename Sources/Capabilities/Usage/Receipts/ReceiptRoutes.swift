@@ -14,7 +14,7 @@ extension UsageCapability {
             "receipts", .get, "/mesh/receipts", role: .viewer, handler: listReceipts,
             .init(
                 .mesh, "Request outcomes and routing reasons, newest first", query: .receipts,
-                response: ["receipts": [.named("Receipt")]]))
+                response: ["receipts": [.named("Receipt")], "replicasAway": .replicasAway]))
         registry.route(
             "receipt", .get, "/mesh/receipts/{id}", role: .viewer, handler: showReceipt,
             .init(
@@ -25,49 +25,99 @@ extension UsageCapability {
             .init(
                 .mesh, "Each involved node's record of a request",
                 text:
-                    "`{id}` is its `X-Request-Id`. Ask its entry node or a node that ran it, which queries the others. `problem`: why one "
+                    "`{id}` is its `X-Request-Id`. Ask its entry site or one that ran it, which queries the others. `problem`: why one "
                     + "returned no record. `refusal`: why the request was rejected before routing.",
                 response: .requestParts))
+        registry.replicas.answer(Self.receiptList) { search, _ in try? await ownReceipts(search) }
+        registry.replicas.answer(Self.receipt) { name, _ in try? await ownReceipt(name) }
+        registry.replicas.answer(Self.request) { id, _ in try? await ownRecord(ofRequest: id) }
     }
 
-    /// `GET /mesh/receipts?limit=N[&model=M&site=S&reason=R&outcome=O&since=T]`, newest first: the receipts in memory, then those on disk.
+    private struct ReceiptSearch: Codable {
+        let filter: ReceiptStore.Filter
+        let limit: Int
+    }
+
+    private struct ListedReceipt: Codable {
+        let at: String
+        let json: String
+    }
+
+    private struct Time: Decodable {
+        let at: String
+    }
+
+    private static let receiptList = ReplicaQuestion<ReceiptSearch, [ListedReceipt]>("receipts", timeoutSeconds: 8)
+    /// Their answers are JSON texts.
+    private static let receipt = ReplicaQuestion<String, [String]>("receipt")
+    private static let request = ReplicaQuestion<String, [String]>("request", timeoutSeconds: 8)
+
+    /// `GET /mesh/receipts?limit=N[&model=M&site=S&reason=R&outcome=O&since=T]`, newest first.
     func listReceipts(_ call: HTTPCall) async throws(APIError) {
-        let (filter, limit) = try receiptFilter(call.exchange)
-        let (trails, oldest) = api.recorder.receipts.latest(limit) { filter.matches($0) }
-        var texts = await encoded(trails, whole: false)
-        if texts.count < limit, let store = recorder.receipts?.store {
-            var older = filter
-            older.below = oldest
-            do throws(StorageError) {
-                texts += try await store.list(older, limit: limit - texts.count)
-            } catch { throw storageUnavailable(error) }
+        let search = try receiptSearch(call.exchange)
+        let all = await api.merge(try await ownReceipts(search), with: Self.receiptList, search, limit: search.limit) {
+            $0.at > $1.at
         }
-        await call.json(#"{"receipts":[\#(texts.joined(separator: ","))]}"#)
+        await call.json(
+            JSONWriter.object { root in
+                root.key("receipts")
+                root.value(json: "[\(all.items.map(\.json).joined(separator: ","))]")
+                root.field(replicasAway: all.away)
+            })
+    }
+
+    private func ownReceipts(_ search: ReceiptSearch) async throws(APIError) -> [ListedReceipt] {
+        let texts = try await receiptTexts(search)
+        let listed = Task.detached {
+            texts.map { ListedReceipt(at: JSONCoding.decode(Time.self, $0.utf8)?.at ?? "", json: $0) }
+        }
+        return await listed.value
+    }
+
+    /// The receipts in memory, then those on disk.
+    private func receiptTexts(_ search: ReceiptSearch) async throws(APIError) -> [String] {
+        let (trails, oldest) = api.recorder.receipts.latest(search.limit) { search.filter.matches($0) }
+        let texts = await encoded(trails, whole: false)
+        guard texts.count < search.limit, let store = recorder.receipts?.store else { return texts }
+        var older = search.filter
+        older.below = oldest
+        do throws(StorageError) {
+            return texts + (try await store.list(older, limit: search.limit - texts.count))
+        } catch { throw storageUnavailable(error) }
     }
 
     /// `GET /mesh/receipts/ID`: a full receipt, by its own ID or its request's.
     func showReceipt(_ call: HTTPCall) async throws(APIError) {
         let name = try pathID(
             call, after: "/mesh/receipts/", "invalid id: expected a receipt's id or a request's X-Request-Id")
-        let id = UInt64(name)
-        if let trail = id.flatMap({ api.recorder.receipts.find(id: $0) }) ?? api.recorder.receipts.find(requestID: name) {
-            guard let text = await encoded([trail], whole: true).first else { throw APIError(unwritable: "the receipt") }
-            return await call.json(text)
+        if let own = try await ownReceipt(name).first {
+            // Each replica numbers its own receipts.
+            if UInt64(name) != nil, (try? await api.find(Self.receipt, name)) != nil {
+                throw .invalidParameter("id", "several replicas have a receipt \(name): give the request's X-Request-Id")
+            }
+            return await call.json(own)
         }
-        var storedJSON: String?
-        if let store = recorder.receipts?.store {
-            do throws(StorageError) {
-                if let id { storedJSON = try await store.find(id: id) }
-                if storedJSON == nil { storedJSON = try await store.find(requestID: name) }
-            } catch { throw storageUnavailable(error) }
-        }
-        guard let storedJSON else {
+        guard let found = try await api.find(Self.receipt, name) else {
             throw APIError(
                 404, code: "receipt_not_found", parameter: "id",
                 "this node has no receipt \(name): it remembers the latest \(api.recorder.receipts.limits.count), and stores those of "
                     + "requests that had problems")
         }
-        await call.json(storedJSON)
+        await call.json(found)
+    }
+
+    /// Empty if there is none.
+    private func ownReceipt(_ name: String) async throws(APIError) -> [String] {
+        let id = UInt64(name)
+        if let trail = id.flatMap({ api.recorder.receipts.find(id: $0) }) ?? api.recorder.receipts.find(requestID: name) {
+            guard let text = await encoded([trail], whole: true).first else { throw APIError(unwritable: "the receipt") }
+            return [text]
+        }
+        guard let store = recorder.receipts?.store else { return [] }
+        do throws(StorageError) {
+            if let id, let found = try await store.find(id: id) { return [found] }
+            return try await store.find(requestID: name).map { [$0] } ?? []
+        } catch { throw storageUnavailable(error) }
     }
 
     /// The ID that follows `prefix` in the path.
@@ -90,7 +140,7 @@ extension UsageCapability {
     /// Maximum number of receipts in one response.
     private static let maxReceipts = 1000
 
-    private func receiptFilter(_ exchange: HTTPExchange) throws(APIError) -> (ReceiptStore.Filter, limit: Int) {
+    private func receiptSearch(_ exchange: HTTPExchange) throws(APIError) -> ReceiptSearch {
         var limit = 50
         if let text = exchange.query("limit") {
             guard let number = Int(text), (1...Self.maxReceipts).contains(number) else {
@@ -124,7 +174,7 @@ extension UsageCapability {
             }
             filter.since = since
         }
-        return (filter, limit)
+        return ReceiptSearch(filter: filter, limit: limit)
     }
 
     /// Parses a timestamp or an age such as `30m` into Unix time in milliseconds.
@@ -165,6 +215,18 @@ extension UsageCapability {
     /// `GET /mesh/requests/ID`: each involved node's record of a request.
     func showRequest(_ call: HTTPCall) async throws(APIError) {
         let id = try pathID(call, after: "/mesh/requests/", "invalid id: expected the X-Request-Id of a response")
+        if let own = try await ownRecord(ofRequest: id).first { return await call.json(own) }
+        guard let found = try await api.find(Self.request, id) else {
+            throw APIError(
+                404, code: "request_not_found", parameter: "id",
+                "\(api.entry) has no record of request \(id), or it has expired: ask the node named in the response's X-Mesh-Entry"
+            )
+        }
+        await call.json(found)
+    }
+
+    /// Empty if there is none.
+    private func ownRecord(ofRequest id: String) async throws(APIError) -> [String] {
         let parts: [RequestPart]
         do throws(StorageError) {
             parts = try await requests.parts(of: id)
@@ -175,18 +237,13 @@ extension UsageCapability {
                 retryAfterSeconds: 5)
         }
         let refusal = parts.isEmpty ? api.recorder.recent.byUser.all { $1.requestID == id }.first : nil
-        guard !parts.isEmpty || refusal != nil else {
-            throw APIError(
-                404, code: "request_not_found", parameter: "id",
-                "\(api.entry) has no record of request \(id), or it has expired: ask the node named in the response's X-Mesh-Entry"
-            )
+        guard !parts.isEmpty || refusal != nil else { return [] }
+        let record = JSONWriter.object { root in
+            root.field("requestId", id)
+            root.objects("parts", parts) { Self.write($1, &$0) }
+            if let refusal { root.field("refusal", encoding: refusal.failure.response.of(refusal.user)) }
         }
-        await call.json(
-            JSONWriter.object { root in
-                root.field("requestId", id)
-                root.objects("parts", parts) { Self.write($1, &$0) }
-                if let refusal { root.field("refusal", encoding: refusal.failure.response.of(refusal.user)) }
-            })
+        return [record]
     }
 
     private static func write(_ part: RequestPart, _ writer: inout JSONWriter) {

@@ -186,7 +186,7 @@ package actor ReceiptStore {
     // MARK: Reading
 
     /// Criteria for listing receipts. A nil field matches everything.
-    struct Filter: Sendable, Equatable {
+    struct Filter: Codable, Sendable, Equatable {
         var model: String?
         /// A site that was attempted.
         var site: String?

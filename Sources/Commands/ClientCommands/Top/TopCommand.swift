@@ -161,12 +161,13 @@ final class TopPoller: Sendable {
 
     private static func sample(_ client: NodeClient, since: String) throws(CommandFailure) -> TopSample {
         let load = try decode(LoadResponse.self, client.get("/mesh/load"))
-        let usage = try UsageTable.fetch("/mesh/usage", by: [.model, .site], "&since=\(since)", from: client)
+        let usage = try UsageTable.fetch("/mesh/usage", by: [.model, .site], "&since=\(since)&partial=true", from: client)
         var counters: [TopSample.ModelSite: TopSample.Counters] = [:]
         for row in usage.rows {
             let key = TopSample.ModelSite(model: row.names["model"] ?? "-", site: row.names["site"] ?? "-")
             counters[key] = TopSample.Counters(requests: row.requests, failures: row.failures, tokens: row.outputTokens)
         }
-        return TopSample(at: Double(mesh_monotonic_ns()) / 1e9, load: load, counters: counters)
+        return TopSample(
+            at: Double(mesh_monotonic_ns()) / 1e9, load: load, counters: counters, replicasAway: usage.replicasAway)
     }
 }

@@ -20,6 +20,8 @@ struct TopSample: Sendable {
     var at: Double
     var load: LoadResponse
     var counters: [ModelSite: Counters]
+    /// The replicas whose counts are missing.
+    var replicasAway: [String] = []
 }
 
 /// One frame of `meshnode top`: each model's load at each site, and the traffic caused by the queried node's users.
@@ -56,8 +58,10 @@ struct TopFrame: Encodable, Equatable, Sendable {
         heavyUsers = now.load.heavyUsers
         let seconds = max(now.at - before.at, 0.001)
         var rows: [TopSample.ModelSite: Row] = [:]
+        // The counts of a replica that has returned are no new traffic.
+        let earlier = Set(before.replicasAway).isSubset(of: now.replicasAway) ? before.counters : now.counters
         func row(_ key: TopSample.ModelSite) -> Row {
-            let (old, new) = (before.counters[key] ?? .init(), now.counters[key] ?? .init())
+            let (old, new) = (earlier[key] ?? .init(), now.counters[key] ?? .init())
             // Counters can decrease if usage records were purged or aggregated in between.
             func rate(_ number: (TopSample.Counters) -> Int) -> Double {
                 Double(max(0, number(new) - number(old))) / seconds

@@ -5,12 +5,12 @@ import Configuration
 import OperatingSystem
 import Storage
 
-/// `meshnode usage`: shows usage from one node's records. `meshnode usage report`: shows one month by institution and project.
+/// `meshnode usage`: shows usage at a node and its replicas. `meshnode usage report`: shows one month by institution and project.
 package enum UsageCommand {
     package static func run(_ invocation: Invocation) throws(CommandFailure) {
         let isOwnUsage = invocation.flag(.ownUsage)
         let parts = try invocation.text(.usageParts).map(readParts) ?? (isOwnUsage ? [.model, .day] : [.user])
-        var query = period(invocation)
+        var query = period(invocation) + partial(invocation)
         if let scope = invocation.text(.usageScope) {
             guard !isOwnUsage else {
                 throw CommandFailure(
@@ -21,6 +21,7 @@ package enum UsageCommand {
         }
         let node = try NodeClient(invocation)
         let table = try UsageTable.fetch(isOwnUsage ? "/v1/usage" : "/mesh/usage", by: parts, query, from: node)
+        table.noteReplicasAway()
         guard !isOwnUsage, try UsageFormat(invocation) == .text else { return try write(table, invocation) { table.text } }
         let isOverview = invocation.text(.usageParts) == nil && invocation.text(.usageScope) == nil
         let sites = isOverview ? try SiteUsageCommand.summary(query, from: node) : ""
@@ -38,6 +39,8 @@ package enum UsageCommand {
         }
         return query
     }
+
+    private static func partial(_ invocation: Invocation) -> String { invocation.flag(.partialUsage) ? "&partial=true" : "" }
 
     /// Renders a table for each model with a retirement date: who used it, and when last.
     private static func usersOfRetiringModels(_ query: String, _ node: NodeClient) throws(CommandFailure) -> String {
@@ -73,8 +76,10 @@ package enum UsageCommand {
                 message: "usage report: --month must be a year and a month such as 2026-12; found \(Quoting.excerpt(text))")
         }
         let scope = invocation.text(.usageScope).map { "&scope=\($0)" } ?? ""
-        let (node, days) = (try NodeClient(invocation), "&since=\(month)-01&until=\(month.next)-01")
+        let node = try NodeClient(invocation)
+        let days = "&since=\(month)-01&until=\(month.next)-01" + partial(invocation)
         let table = try UsageTable.fetch("/mesh/usage", by: [.institution, .project], days + scope, from: node)
+        table.noteReplicasAway()
         let lent = invocation.flag(.csv) || invocation.flag(.json) ? "" : try nodeHours(days, node)
         // A site that only lends has node-hours, and no usage of its own.
         if lent.isEmpty || !table.rows.isEmpty { try write(table, invocation) { table.withTotal.text } }

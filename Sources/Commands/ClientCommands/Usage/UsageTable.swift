@@ -45,12 +45,14 @@ struct UsageTable {
     private struct Response: Decodable {
         var rows: [Row]
         var more: Bool
+        var replicasAway: [String]?
     }
 
     let by: [UsageQuery.Part]
     var rows: [Row]
     /// The totals row, which is not part of `rows`.
     var total: Row?
+    var replicasAway: [String] = []
 
     static let numberTitles = ["REQUESTS", "FAILURES", "INPUT TOKENS", "OUTPUT TOKENS", "CACHED TOKENS"]
     static let numbers = ["requests", "failures", "inputTokens", "outputTokens", "cachedTokens"]
@@ -67,15 +69,16 @@ struct UsageTable {
         request.maxResponseBytes = maxResponseBytes
         let response = try node.send(request)
         guard response.status == 200 else { throw CommandFailure(exitCode: 1, message: node.explain(response)) }
-        node.noteReplicasAway(in: response.body, path: path, method: "GET")
         let all = try decode(Response.self, response.body)
         guard !all.more else {
             throw CommandFailure(
                 exitCode: 1,
                 message: "there are more than \(UsageQuery.maxRows) rows: ask for fewer with --by, --since or --until")
         }
-        return UsageTable(by: parts, rows: all.rows)
+        return UsageTable(by: parts, rows: all.rows, replicasAway: all.replicasAway ?? [])
     }
+
+    func noteReplicasAway() { NodeClient.note(replicasAway: replicasAway) }
 
     /// A copy of the table with a final row of totals.
     var withTotal: UsageTable {

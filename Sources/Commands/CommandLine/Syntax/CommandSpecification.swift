@@ -108,11 +108,11 @@ extension CommandSpecification {
         CommandSpecification(
             name: .usage, summary: "show usage by user, model and site",
             discussion:
-                "Counts one node's records; see \(ManualPage.usage). \(needsViewer) With --own, any user may ask.",
-            options: [.usageParts, .usageScope, .usageSince, .usageUntil, .ownUsage, .csv] + clientOptions),
+                "Counts a node and its replicas; see \(ManualPage.usage). \(needsViewer) With --own, any user may ask.",
+            options: [.usageParts, .usageScope, .usageSince, .usageUntil, .ownUsage, .partialUsage, .csv] + clientOptions),
         CommandSpecification(
             name: .usageReport, summary: "show a month's usage by institution and project", discussion: needsViewer,
-            options: [.month, .usageScope, .csv] + clientOptions),
+            options: [.month, .usageScope, .partialUsage, .csv] + clientOptions),
         CommandSpecification(
             name: .usageSites, summary: "show what this site served for each other site and received, by day",
             discussion: "Counts all nodes of the site, and whole days in UTC: by default the last 30. \(needsViewer)",

@@ -252,6 +252,8 @@ extension OptionSpecification {
         name: "--until", value: .text, placeholder: "TIME", summary: "only usage before this time")
     package static let ownUsage = OptionSpecification(
         name: "--own", value: .flag, summary: "only your own usage (default: by model and day)")
+    package static let partialUsage = OptionSpecification(
+        name: "--partial", value: .flag, summary: "leave out replicas that are away, instead of failing")
     package static let csv = OptionSpecification(name: "--csv", value: .flag, summary: "print CSV, for spreadsheets")
     package static let month = OptionSpecification(
         name: "--month", value: .text, placeholder: "YYYY-MM", summary: "the month, in UTC", isRequired: true)

@@ -165,7 +165,7 @@ package struct NodeBatches: Codable, Sendable {
         var user: String
         package var model: String?
         package var status: BatchStatus
-        var created_at: UInt64
+        package var created_at: UInt64
         var mesh: BatchProgress
 
         package init(_ batch: BatchObject, of user: String) {

@@ -1,4 +1,4 @@
-// All users' batches at this node.
+// All users' batches at this node and its replicas.
 
 import { batchProgress, batchState } from "./batch.js";
 import { h } from "./dom.js";

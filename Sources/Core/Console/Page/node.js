@@ -96,7 +96,14 @@ export const upload = (path, form, headers, signal, onProgress) => new Promise((
     request.send(form);
 }).then(JSON.parse);
 
-export const read = async (path, options) => (await call(path, options)).json();
+/** The replicas that responses have named as away, since a page began to load. */
+export const replicasAway = new Set();
+
+export async function read(path, options) {
+    const body = await (await call(path, options)).json();
+    for (const replica of body?.replicasAway ?? []) replicasAway.add(replica);
+    return body;
+}
 
 /** A path with a query, omitting empty values. */
 export function withQuery(path, query) {

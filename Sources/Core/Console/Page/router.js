@@ -1,7 +1,7 @@
 // Chooses a page by the URL's fragment, and loads its data.
 
 import { h, morph, updateOwned } from "./dom.js";
-import { hasToken, onToken } from "./node.js";
+import { hasToken, onToken, replicasAway } from "./node.js";
 import { errorMessage } from "./parts.js";
 import { notifyWatchers, watch } from "./watch.js";
 
@@ -34,8 +34,9 @@ export async function reload() {
     const { page } = route;
     if (!page.load || !hasToken() || document.hidden) return;
     let result;
+    replicasAway.clear();
     try {
-        result = { data: await page.load(requested), isLoaded: true };
+        result = { data: await page.load(requested), isLoaded: true, away: [...replicasAway] };
     } catch (problem) {
         result = { ...loaded, problem };
     }
@@ -48,6 +49,8 @@ export async function reload() {
 
 export const pageContent = () => [
     loaded.problem && errorMessage(loaded.problem),
+    loaded.away?.length > 0 && h("p", { class: "notice", role: "status" },
+        `This page lacks what only these replicas have, since they do not answer: ${loaded.away.join(", ")}.`),
     route.page.view(loaded.data, { ...route, isLoaded: loaded.isLoaded }),
 ];
 

@@ -56,10 +56,10 @@ export const usage = {
     async load({ query }) {
         const [since, scope] = [query.get("since") ?? "7d", query.get("scope") ?? "entered"];
         const [{ rows, more }, { rows: days }, { quotas }, { rows: served }, { sites: loads }, sites] = await Promise.all([
-            read(withQuery("/mesh/usage", { by: query.get("by") ?? "user", since, scope, limit: 50 })),
-            read(withQuery("/mesh/usage", { by: "day", since, scope, limit: 40 })),
+            read(withQuery("/mesh/usage", { by: query.get("by") ?? "user", since, scope, limit: 50, partial: true })),
+            read(withQuery("/mesh/usage", { by: "day", since, scope, limit: 40, partial: true })),
             read("/mesh/quotas"),
-            read(withQuery("/mesh/usage", { by: "peer", since, scope: "served" })),
+            read(withQuery("/mesh/usage", { by: "peer", since, scope: "served", partial: true })),
             read("/mesh/load"),
             read(withQuery("/mesh/usage/sites", { since })),
         ]);

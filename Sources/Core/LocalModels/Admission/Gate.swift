@@ -94,6 +94,10 @@ public final class Gate: Sendable {
         }
     }
 
+    package var runningCount: Int { state.withLock { $0.running } }
+    /// The replicas that use the same servers, with this one.
+    package var replicaCount: Int { state.withLock { $0.dispatcher.replicas } }
+
     /// - Parameter limit: nil if the server has none.
     func setMeasuredLimit(_ limit: Int?, size: ServerSize = .single) {
         change { state in

@@ -143,6 +143,7 @@ package actor MeshShell {
         builder = RoutingViewBuilder(
             me: parts.machine.me, local: parts.local, makeUpstream: { links.upstream(to: $0, known: $1) },
             makeDirect: parts.makeDirect, federation: parts.machine.federation, vouches: parts.vouches)
+        builder.hasSiteSecret = parts.meshState.replicaProofs != nil
     }
 
     package var now: Instant { Instant(nanoseconds: mesh_monotonic_ns()) }

@@ -19,6 +19,8 @@ public final class Candidate: Sendable {
     public let api: String?
     /// Whether using this candidate sends request data to another site.
     public let isRemote: Bool
+    /// Whether it is another node of this site, and this node has the site's secret.
+    public let isReplica: Bool
     /// Whether the candidate belongs to this node's federation.
     public let isOwn: Bool
     /// Whether the model is running, reachable and open to all users. A request's own needs may still exclude it.
@@ -38,8 +40,9 @@ public final class Candidate: Sendable {
     /// - Parameter vouching: the trust of the candidate's site in this node's site, or nil if no user needs to be vouched for.
     public init(
         node: NodeID, isLocal: Bool, nodeState: NodeState, isDraining: Bool, variant: Variant, load: LiveLoad,
-        vouching: Vouching? = nil, api: String? = nil
+        vouching: Vouching? = nil, api: String? = nil, isReplica: Bool = false
     ) {
+        self.isReplica = isReplica
         self.vouching = vouching
         self.api = api
         isRemote = !isLocal && vouching?.isOwn != true
@@ -106,6 +109,8 @@ public enum Exclusion: Hashable, Sendable, CustomStringConvertible {
     case highAssurance(api: String?)
     case data(DataRefusal)
     case localOnly
+    /// The same at another node of this site, while this one lacks the site's secret.
+    case notReplica
     case lacks(Capabilities)
     /// Its probe has shown that it would answer the request wrongly.
     case failedProbe(ProbeFault)
@@ -134,6 +139,7 @@ public enum Exclusion: Hashable, Sendable, CustomStringConvertible {
         case .highAssurance(let api): Self.highAssuranceMessage(api)
         case .data(let refusal): refusal.description
         case .localOnly: "the site serves this model to its own users only"
+        case .notReplica: "only replicas of that node may use this model: give both nodes the same siteSecretFile"
         case .lacks(let missing): "the variant lacks \(missing.names.joined(separator: ", "))"
         case .failedProbe(let fault): "a probe has found that \(fault.symptom) (\(fault.remedy))"
         case .lacksEndpoint: "it does not list the task's path"
@@ -157,7 +163,7 @@ public enum Exclusion: Hashable, Sendable, CustomStringConvertible {
     /// Whether the cause is policy alone, independent of the candidate's state and the request.
     public var isPolicy: Bool {
         switch self {
-        case .forbidden, .notVouched, .highAssurance, .data, .localOnly: true
+        case .forbidden, .notVouched, .highAssurance, .data, .localOnly, .notReplica: true
         default: false
         }
     }
@@ -167,7 +173,7 @@ public enum Exclusion: Hashable, Sendable, CustomStringConvertible {
         switch self {
         case .unreachable, .draining, .notRunning, .failedLately, .endsTooSoon: true
         case .siteNotAllowed, .forbidden, .notVouched, .highAssurance, .data, .blocked, .localOnly, .lacks, .contextTooShort,
-            .otherRevision, .otherDtype, .otherVariant, .notPinned, .failedProbe, .lacksEndpoint:
+            .otherRevision, .otherDtype, .otherVariant, .notPinned, .failedProbe, .lacksEndpoint, .notReplica:
             false
         }
     }

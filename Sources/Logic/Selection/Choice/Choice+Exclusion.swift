@@ -140,7 +140,9 @@ extension Choice {
             return .data(refusal)
         }
         if candidate.variant.highAssurance, !candidate.isLocal { return .highAssurance(api: candidate.api) }
-        if candidate.isRemote, candidate.variant.policy == "local" { return .localOnly }
+        if !candidate.isLocal, !candidate.isReplica, candidate.variant.policy == "local" {
+            return candidate.isRemote ? .localOnly : .notReplica
+        }
         if needs.ignoresAccess { return nil }
         guard let vouching = candidate.vouching, let user = needs.user?.identity else {
             return accessExclusion(candidate, needs.user?.identity, needs)

@@ -32,7 +32,7 @@ extension RequestAccount {
 }
 
 /// `GET /mesh/usage/disputes`: requests on which two nodes do not agree.
-package struct DisputeList: Codable {
+package struct DisputeList: Codable, Sendable {
     package struct Tokens: Codable, Sendable {
         package var inputTokens: Int
         package var outputTokens: Int
@@ -43,8 +43,8 @@ package struct DisputeList: Codable {
         }
     }
 
-    package struct Dispute: Codable {
-        @Time var foundAt: String
+    package struct Dispute: Codable, Sendable {
+        @Time package var foundAt: String
         @Time package var at: String
         package var requestId: String
         package var model: String
@@ -74,8 +74,8 @@ package struct DisputeList: Codable {
 }
 
 /// `GET /mesh/usage/statements`: other nodes' signed statements of the usage between them and this node.
-package struct StatementList: Codable {
-    package struct Entry: Codable {
+package struct StatementList: Codable, Sendable {
+    package struct Entry: Codable, Sendable {
         @Time package var at: String
         package var peer: String
         package var requests = 0

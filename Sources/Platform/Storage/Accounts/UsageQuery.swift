@@ -76,11 +76,13 @@ public struct UsageSum: Codable, Sendable, Equatable {
     /// Adds up the rows of several nodes that have the same names. The largest comes first, as in each node's own result.
     public static func adding(_ sums: [UsageSum]) -> [UsageSum] {
         let totals = Dictionary(sums.map { ($0.names, $0) }) { first, second in
-            UsageSum(
+            let hours = [first.nodeHours, second.nodeHours].compactMap(\.self)
+            return UsageSum(
                 names: first.names, requests: first.requests &+ second.requests, failures: first.failures &+ second.failures,
                 inputTokens: first.inputTokens &+ second.inputTokens,
                 outputTokens: first.outputTokens &+ second.outputTokens,
-                cachedTokens: first.cachedTokens &+ second.cachedTokens)
+                cachedTokens: first.cachedTokens &+ second.cachedTokens,
+                nodeHours: hours.isEmpty ? nil : hours.reduce(0, +))
         }
         func size(_ sum: UsageSum) -> (Int, Int) { (sum.inputTokens &+ sum.outputTokens, sum.requests) }
         func names(_ sum: UsageSum) -> [String] { sum.names.map { $0 ?? "" } }
