@@ -314,8 +314,7 @@ def test_a_servers_slots_count_once(tmp_path, server):
         wait_for("both offer it", lambda: len(first.read("/mesh/catalog")["models"][0]["sites"]) == 2, SECONDS)
         wait_for("the slots are divided", lambda: slots(first) == 5, SECONDS)
         stop(second)
-        site.await_agreement(first)
-        wait_for("one has them all", lambda: slots(first) == 5, SECONDS)
+        wait_for("one has them all", lambda: metric(first, "meshnode_admission_slots") == 5, SECONDS)
 
 
 def test_a_drained_replica_leaves_its_slots_to_the_others(tmp_path, server):
