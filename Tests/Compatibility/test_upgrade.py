@@ -20,7 +20,7 @@ from testkit.inference.stub import Stub
 from testkit.processes import wait_for
 from testkit.rigs.harness import PROGRAM
 from testkit.rigs.nodes import TOKENS
-from testkit.rigs.replicas import write_secret
+from testkit.rigs.replicas import Replicas, nginx, stop, write_secret
 
 MODEL = "common"
 PATHS = {"plain": "/v1/chat/completions", "streamed": "/v1/chat/completions", "anthropic": "/v1/messages"}
@@ -190,3 +190,29 @@ def test_replicas_are_upgraded_under_load(released: pathlib.Path, serving: dict,
             load.upgrade(second)
         load.expect_no_failure()
         assert second.client.get("/v1/models", headers=bearer(key)).status_code == 200
+
+
+@pytest.mark.parametrize("count", [2, *(pytest.param(count, marks=pytest.mark.long) for count in [2, 3] * 10)])
+def test_the_manuals_upgrade_behind_nginx(released: pathlib.Path, serving: dict, tmp_path: pathlib.Path, count: int):
+    """Nothing is sent again, and the next replica stops as soon as the last one is ready."""
+    quotas = [{"name": "ample", "each": "user", "tokensPerMonth": 10**9}]
+    with (
+        Replicas(tmp_path, count, program=released, quotas=quotas, **serving) as site,
+        nginx(tmp_path, site.nodes) as balancer,
+    ):
+        with Load([balancer.client.base_url]) as load:
+            load.go_on()
+            for node in site.nodes:
+                stop(node)
+                node.program = PROGRAM
+                node.start()
+            load.go_on()
+        load.expect_no_failure()
+        site.await_agreement()
+
+        def is_counted_once() -> bool:
+            [usage] = balancer.read("/mesh/usage")["rows"]
+            [quota] = balancer.read("/mesh/quotas")["quotas"]
+            return (usage["requests"], usage["inputTokens"] + usage["outputTokens"]) == (load.answered, quota["taken"])
+
+        wait_for("the usage and the quota have all requests", is_counted_once, SECONDS)

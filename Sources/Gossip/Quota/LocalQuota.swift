@@ -66,8 +66,11 @@ public struct LocalQuota: Sendable {
             if let known, others[known].version >= tally.version { continue }
             if let known { others[known] = tally } else { others.append(tally) }
         }
-        let firstWindow = account.quota.key.window.number(at: certain)
-        others.removeAll { $0.window < firstWindow }
+        let window = account.quota.key.window
+        others.removeAll { $0.window < window.number(at: certain) }
+        // A wrong clock would pile up minutes. The next one stays, for a replica whose clock is a little ahead.
+        let present = window.number(at: wall)
+        if window == .minute { others.removeAll { $0.window != present && $0.window != present + 1 } }
         update(limit, wall)
     }
 

@@ -10,6 +10,7 @@ import pytest
 from globus.test_globus_jobs import MODEL, RECIPE
 
 from jobs.test_pbs import pbs  # noqa: F401
+from testkit.clients.chat import CHAT, chat_body
 from testkit.inference.server_stand_in import NAME, StandIn
 from testkit.processes import free_port, wait_for, wait_until_gone
 from testkit.rigs.job_sites import SECONDS, Node, Traffic, model
@@ -128,3 +129,35 @@ def test_tasks_are_answered_behind_one_name(tmp_path, stream):
             for _ in range(12):
                 answer = balancer.ask(stream=stream)
                 assert answer.status_code == 200 and '"error"' not in answer.text, answer.text
+
+
+def test_a_file_of_the_cluster_has_one_batch_at_a_time(tmp_path):
+    """The functions report to the first replica, which has no model."""
+    def begin(node, name):
+        body = {"input_file": str(tmp_path / f"{name}.jsonl"), "model": "m"}
+        return node.client.post("/resource_server/gpu/vllm/v1/batches", json=body)
+
+    line = json.dumps({"custom_id": "ID", "method": "POST", "url": CHAT, "body": chat_body("m")})
+    for name in "abc":
+        (tmp_path / f"{name}.jsonl").write_text("".join(line.replace("ID", str(n)) + "\n" for n in range(100_000)))
+    with (
+        contextlib.closing(StandIn()) as server,
+        globus(tmp_path, python=sys.executable, workers=2) as compute,
+        Replicas(tmp_path, 1) as site,
+        concurrent.futures.ThreadPoolExecutor() as clients,
+    ):
+        backend = {"kind": "globusCompute", "endpoint": ENDPOINT, "server": {"url": server.url.removesuffix("/v1")}}
+        backend |= {"upstreamModel": NAME, "batch": {"directories": [str(tmp_path)], "perUser": 2}}
+        [public] = site.nodes
+        settings = {"models": [{"id": "m", "backend": backend}], "globusCompute": compute | {"callbackURL": public.api}}
+        nodes = [site.add_replica(**settings) for _ in range(2)]
+        site.await_agreement()
+        wait_for("the function is registered", lambda: begin(nodes[0], "a").is_success, SECONDS)
+        wait_for("the second knows", lambda: begin(nodes[1], "a").json()["error"]["code"] == "batch_ongoing", SECONDS)
+        answers = list(clients.map(begin, nodes, "bc"))
+        assert sorted(answer.json().get("error", {}).get("code", "") for answer in answers) == ["", "quota_exceeded"]
+
+        def has_progress():
+            return any(batch["progress"] for batch in public.client.get("/resource_server/v1/batches").json())
+
+        wait_for("a report has been passed on", has_progress, SECONDS)

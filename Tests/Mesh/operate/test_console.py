@@ -18,6 +18,8 @@ import pytest
 from testkit.clients.browser import PROGRAM, Browser, Page
 from testkit.clients.visitor import below_prefix
 from testkit.rigs.harness import Mesh, Node, write_topology
+from testkit.rigs.nodes import TOKENS
+from testkit.rigs.replicas import Replicas
 
 pytestmark = pytest.mark.skipif(PROGRAM is None, reason="there is no chromium")
 
@@ -248,3 +250,14 @@ def test_a_killed_node_is_seen_on_the_map(running: Mesh, page: Page, pictures: p
     page.wait("document.querySelector('.troubles')?.innerText.includes('solo is available at no site')", 60)
     assert page.evaluate("document.querySelector('h1').innerText") != "Nothing is wrong"
     page.picture(pictures / "killed.png")
+
+
+def test_a_page_names_the_replicas_that_are_away(browser: Browser, tmp_path: pathlib.Path):
+    with Replicas(tmp_path, 2) as site:
+        first, second = site.nodes
+        second.kill()
+        page = Page(browser)
+        log_in(page, first, TOKENS["operator"])
+        for place in ("usage", "requests", "batches", "users"):
+            show(page, f"#/{place}", "since they do not answer: gpu/n2")
+        page.close()

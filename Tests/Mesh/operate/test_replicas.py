@@ -1,5 +1,6 @@
 """What users and operators see of a site's replicas. test_replica_jobs.py has the jobs."""
 
+import collections
 import concurrent.futures
 import contextlib
 import datetime
@@ -282,25 +283,147 @@ def test_concurrent_requests_count_once(tmp_path, server):
 
 @pytest.mark.parametrize("window", ["tokensPerDay", "tokensPerMonth"])
 def test_a_budget_is_spent_only_when_its_tokens_are_used(tmp_path, server, window):
-    """Each request reserves more than half of the budget, and so more than a replica's share."""
+    """Each request reserves more than half of the budget."""
     quota = {"name": "budget", "each": "user", window: 2000}
     with Replicas(tmp_path, 3, models=[entry(server)], quotas=[quota]) as site:
         def ask(turn):
             return site.nodes[turn % 3].ask(max_tokens=1200)
 
-        def counts_both_others(node):
-            saved = state_of(node) / "quotas.json"
-            return saved.exists() and len(json.loads(saved.read_text())["members"]) == 2
-
-        # A replica that joins after the day's first request has no share of that day.
-        wait_for("the replicas count each other", lambda: all(map(counts_both_others, site.nodes)), SECONDS)
-        wait_for("the replicas have their shares", lambda: ask(0).is_success, SECONDS)
         with concurrent.futures.ThreadPoolExecutor() as users:
             assert {answer.status_code for answer in users.map(ask, range(3))} == {200}
         refused = next(answer for answer in map(ask, range(100)) if not answer.is_success)
         assert refused.json()["error"]["code"] == "insufficient_quota", refused.text
         used = len(server.generated) * sum(USAGE.values())
         assert 2000 - 1200 - 10 < used < 2000 - 1200 + sum(USAGE.values())
+
+
+def remaining(node):
+    return succeeded(node.client.get("/v1/quotas"))["quotas"][0]["remaining"]
+
+
+def test_a_burst_at_all_replicas_gets_exactly_the_budget(tmp_path, server):
+    tokens = sum(USAGE.values())
+    with (
+        Replicas(tmp_path, 3, models=[entry(server)], quotas=[{"name": "budget", "tokensPerMonth": 20 * tokens}]) as site,
+        concurrent.futures.ThreadPoolExecutor(60) as users,
+    ):
+        # It reserves more than it uses, but less than two requests use.
+        answers = users.map(lambda turn: site.nodes[turn % 3].ask(max_tokens=tokens).status_code, range(60))
+        assert collections.Counter(answers) == {200: 19, 429: 41}
+        assert [remaining(node) for node in site.nodes] == [tokens] * 3
+
+
+@pytest.mark.parametrize("window", ["tokensPerDay", "tokensPerMonth"])
+def test_the_count_outlasts_every_change_of_the_replicas(tmp_path, server, window):
+    def expect_count(node):
+        succeeded(node.ask())
+        assert remaining(node) == 1000 - len(server.generated) * sum(USAGE.values())
+
+    with Replicas(tmp_path, 0, models=[entry(server)], quotas=[{"name": "budget", window: 1000}]) as site:
+        first = site.add_replica(siteSecretFile=None)
+        expect_count(first)
+        stop(first)
+        first.restart(siteSecretFile=site.settings["siteSecretFile"])
+        second = site.add_replica()
+        expect_count(second)
+        stop(second)
+        expect_count(first)
+        # It has never met the second, and the first has lost its file.
+        third = site.add_replica()
+        first.kill()
+        (state_of(first) / "quotas.json").unlink()
+        first.start()
+        expect_count(first)
+        expect_count(third)
+
+
+def test_the_reservations_of_a_dead_replica_are_free_again(tmp_path, server):
+    def hold(handler, body):
+        if "Held." in str(body):
+            server.released.wait()
+        repeat(handler, body)
+
+    server.script = hold
+    with (
+        Replicas(tmp_path, 2, models=[entry(server)], quotas=[{"name": "budget", "tokensPerDay": 2000}]) as site,
+        concurrent.futures.ThreadPoolExecutor() as users,
+    ):
+        first, second = site.nodes
+        users.submit(first.ask, "Held.", max_tokens=1200)
+        wait_for("the second knows of it", lambda: remaining(second) < 1200, SECONDS)
+        first.kill()
+        succeeded(second.ask(max_tokens=1200))
+
+
+@pytest.mark.parametrize("stream", [False, True])
+def test_a_retry_joins_the_request_that_runs_at_another_replica(site, server, stream):
+    def hold(handler, body):
+        server.released.wait()
+        repeat(handler, body)
+
+    def ask(node, text="Once."):
+        return node.ask(text, headers={"Idempotency-Key": "k"}, stream=stream)
+
+    server.script = hold
+    first, second = site.nodes
+    with concurrent.futures.ThreadPoolExecutor() as users:
+        try:
+            original = users.submit(ask, first)
+            wait_for("the server has it", lambda: server.generated, SECONDS)
+            retry = users.submit(ask, second)
+            wait_for("the retry waits", lambda: metric(first, "meshnode_replayed_total") == 1, SECONDS)
+            assert ask(second, "Another.").json()["error"]["code"] == "idempotency_key_reused"
+        finally:
+            server.released.set()
+    assert retry.result().text == original.result().text and "Once." in retry.result().text
+    assert retry.result().headers["Idempotent-Replayed"] == "true" and len(server.generated) == 1
+
+
+def test_a_retry_runs_when_the_replica_of_its_request_dies(site, server):
+    def hold_the_first(handler, body):
+        if len(server.generated) == 1:
+            server.released.wait()
+        repeat(handler, body)
+
+    server.script = hold_the_first
+    first, second = site.nodes
+    headers = {"Idempotency-Key": "k"}
+    with concurrent.futures.ThreadPoolExecutor() as users:
+        users.submit(first.ask, headers=headers)
+        wait_for("the server has it", lambda: server.generated, SECONDS)
+        retry = users.submit(second.ask, headers=headers)
+        wait_for("the retry waits", lambda: metric(first, "meshnode_replayed_total") == 1, SECONDS)
+        first.kill()
+        succeeded(retry.result())
+
+
+def test_a_report_fails_while_a_replica_is_away(site):
+    first, second = site.nodes
+    request = [node.ask() for node in site.nodes][1].headers["X-Request-Id"]
+    month = datetime.datetime.now(datetime.timezone.utc).strftime("%Y-%m")
+    wait_for("both are counted", lambda: first.read("/mesh/usage")["rows"][0]["requests"] == 2, SECONDS)
+    second.kill()
+    for command in (["usage"], ["usage", "report", "--month", month]):
+        refused, partial = first.command(*command, "--csv"), first.command(*command, "--csv", "--partial")
+        assert (refused.returncode, refused.stdout) == (1, "") and "gpu/n2" in refused.stderr
+        assert partial.returncode == 0 and ",1,0," in partial.stdout and "gpu/n2" in partial.stderr
+    assert "gpu/n2" in first.command("receipts").stderr
+    for path in ("/mesh/requests/", "/mesh/receipts/", "/v1/provenance/"):
+        assert first.client.get(path + request, headers=OPERATOR).json()["error"]["code"] == "replica_away"
+    for path in ("failures", "batches", "quotas", "usage/disputes", "usage/statements"):
+        wait_for(path, lambda path=path: first.read(f"/mesh/{path}")["replicasAway"] == ["gpu/n2"], SECONDS)
+
+
+def test_a_local_model_takes_the_sites_secret(tmp_path, server):
+    with Replicas(tmp_path, 1, models=[entry(server, policy="local")]) as site:
+        public = site.add_replica(models=[])
+        without = site.add_replica(models=[], siteSecretFile=None)
+        impostor = site.add_replica(models=[], siteSecretFile=write_secret(tmp_path / "other.secret"))
+        for node in (public, without, impostor):
+            node.await_state("running")
+        assert "siteSecretFile" in without.ask().json()["error"]["message"]
+        assert not impostor.ask().is_success and not server.generated
+        succeeded(public.ask())
 
 
 def test_a_servers_slots_count_once(tmp_path, server):
@@ -325,6 +448,29 @@ def test_a_drained_replica_leaves_its_slots_to_the_others(tmp_path, server):
         for command, slots in (("drain", 8), ("undrain", 4)):
             second.command(command).check_returncode()
             wait_for(f"it has {slots}", lambda slots=slots: metric(first, "meshnode_admission_slots") == slots, SECONDS)
+
+
+@pytest.mark.parametrize("leave", [lambda node: node.command("drain"), lambda node: node.process.terminate()],
+                         ids=["drain", "stop"])
+def test_a_replica_that_leaves_keeps_only_the_slots_in_use(tmp_path, server, leave):
+    def hold(handler, body):
+        server.released.wait()
+        repeat(handler, body)
+
+    server.script = hold
+    model = entry(server)
+    model["backend"]["slots"] = 8
+    with Replicas(tmp_path, 2, models=[model]) as site, concurrent.futures.ThreadPoolExecutor() as users:
+        first, second = site.nodes
+        try:
+            wait_for("it has half", lambda: metric(first, "meshnode_admission_slots") == 4, SECONDS)
+            held = users.submit(second.ask)
+            wait_for("the server has it", lambda: server.generated, SECONDS)
+            leave(second)
+            wait_for("it has the rest", lambda: metric(first, "meshnode_admission_slots") == 7, SECONDS)
+        finally:
+            server.released.set()
+        succeeded(held.result())
 
 
 def test_connect_tries_the_replicas_of_a_key(site, tmp_path):

@@ -307,6 +307,10 @@ STEPS = {
 }
 #: The steps that change nothing, and whose answers may lag behind the last request.
 LAGGING = {Visitor.report, Visitor.look_at_own_use, Visitor.ask_why}
+READING = [
+    *sorted(LAGGING, key=lambda step: step.__name__), Visitor.list_people, Visitor.introduce, Visitor.use_response,
+    Visitor.use_file, Visitor.use_table, Visitor.use_messages, Visitor.list_stored,
+]
 
 
 def history(seed: int, rounds: int) -> list[tuple[Callable, int]]:

@@ -106,12 +106,13 @@ class Balancer(Node):
 
 @contextlib.contextmanager
 def nginx(folder: pathlib.Path, nodes: list[Node], port: int | None = None) -> Iterator[Balancer]:
-    """The guide's example, without TLS. Needs three nodes."""
+    """The guide's example, without TLS. It has room for three nodes."""
     port = port or free_port()
     example = PAGES["docs/serve/replicas.md"].example("proxy_pass").text
     example = re.sub(r" +ssl_.*\n", "", example.replace("443 ssl", f"127.0.0.1:{port}"))
-    for address, node in zip(re.findall(r"192\.0\.2\.\d+:8101", example), nodes, strict=True):
+    for address, node in zip(re.findall(r"192\.0\.2\.\d+:8101", example), nodes, strict=False):
         example = example.replace(address, node.settings["listen"]["api"])
+    example = re.sub(r" +server 192\.0\.2.*\n", "", example)
     folders = "".join(f"{kind}_temp_path {folder};" for kind in ("client_body", "proxy", "fastcgi", "uwsgi", "scgi"))
     user = "user root;" if os.geteuid() == 0 else ""
     path = folder / "nginx.conf"

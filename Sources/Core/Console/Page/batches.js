@@ -22,7 +22,7 @@ export const batches = {
     view: (data, { isLoaded }) => [
         h("h1", { tabindex: -1 }, "Batches"),
         !isLoaded ? null : data === null ? h("p", {}, "This node does not accept batches.") : [
-            h("p", { class: "lead" }, "All users' batches that this node runs or keeps."),
+            h("p", { class: "lead" }, "All users' batches that this node and its replicas run or keep."),
             table("Batches, the unfinished first", [
                 { title: "Batch", cell: batch => h("code", {}, batch.id) },
                 { title: "User", cell: batch => batch.user },

@@ -81,7 +81,7 @@ export const requests = {
         return [
             h("h1", { tabindex: -1 }, "Requests"),
             h("p", { class: "lead" },
-                "Requests received by this node. Those with errors are retained longer; of the others, only the most recent."),
+                "Requests received by this node and its replicas. Those with errors are retained longer; of the others, only the most recent."),
             h("details", { class: "filters", open: !PHONE.matches },
                 h("summary", {}, String(query) ? `Filters: ${[...query.values()].join(", ")}` : "Filter, or find a request"),
                 filterForm("#/requests",
