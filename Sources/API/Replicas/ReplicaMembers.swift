@@ -13,6 +13,8 @@ package struct ReplicaStatus: Codable, Sendable {
     var limits: Set<String>
     /// Set while it is drained or stops: what its requests still hold of each limit.
     var held: [String: Int]?
+    /// It differs after each start. Nil from a node of version 0.5.
+    var process: UInt64?
 }
 
 /// The other nodes of the site, as far as they are replicas or claim to be.
@@ -28,8 +30,8 @@ package struct ReplicaMembers: Sendable {
         package var differsSince: UInt64?
         /// The sequence number up to which it has this node's own changes.
         var pushed: Int64?
-        /// Whether a visit has succeeded since it was last away.
-        fileprivate(set) var isMet = false
+        /// The `ReplicaStatus.process` that this node has caught up with, since it was last away.
+        fileprivate(set) var met: UInt64?
 
         package var isPresent: Bool { failedVisits < ReplicaMembers.maxFailedVisits }
     }
@@ -62,9 +64,10 @@ package struct ReplicaMembers: Sendable {
         onHeard(from: node)
         let differsSince = byNode[node]?.differsSince ?? mesh_monotonic_ns()
         byNode[node]?.status = status
-        byNode[node]?.isMet = true
         byNode[node]?.differsSince = agrees ? nil : differsSince
     }
+
+    mutating func onMet(_ node: NodeID, process: UInt64) { byNode[node]?.met = process }
 
     mutating func onPushed(to node: NodeID, upTo sequence: Int64) {
         let known = byNode[node]?.pushed ?? 0
@@ -91,7 +94,7 @@ package struct ReplicaMembers: Sendable {
         member.failure = reason
         member.failedVisits += 1
         member.differsSince = nil
-        if !member.isPresent { member.isMet = false }
+        if !member.isPresent { member.met = nil }
         let isRetired = !member.isPresent && Retention.seconds(wallSeconds()) > member.seenAt + Self.retiredSeconds
         byNode[node] = isRetired ? nil : member
     }

@@ -48,8 +48,8 @@ package struct ReplicaRegistry: Sendable {
     package var sharedLimits: [@Sendable () -> [SharedLimit]] = []
     /// Serve the requests that another replica passes on, by their names.
     package var passedRequests: [String: @Sendable (HTTPExchange) async -> Void] = [:]
-    /// Each fetches what it has missed from a replica that is new, or has been away. A starting node waits for that.
-    package var meetings: [@Sendable (NodeID) async -> Void] = []
+    /// Each fetches what it has missed from a replica that has started or returned, and says whether it could. A starting node waits for that.
+    package var meetings: [@Sendable (NodeID) async -> Bool] = []
     private(set) var handlers: [String: Handler] = [:]
 
     /// - Parameter handler: runs off the event loops. It returns nil if it cannot answer, and this node then counts as away.

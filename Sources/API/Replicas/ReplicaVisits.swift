@@ -27,6 +27,7 @@ package final class ReplicaVisits: Sendable {
 
     /// This node's `ReplicaStatus.settings`.
     package let settings = Snapshot<[String: String]>([:])
+    private let process = UInt64.random(in: 0 ... .max)
     private let state = Locked(State())
     private let meshState: MeshState
     private let log: Logger
@@ -43,7 +44,7 @@ package final class ReplicaVisits: Sendable {
         let limits = replicas.registry.current.sharedLimits.flatMap { $0() }
         return ReplicaStatus(
             digest: await replicas.records.summary.digest, settings: settings.current, limits: Set(limits.map(\.name)),
-            held: isDraining ? Dictionary(limits.map { ($0.name, $0.held) }, uniquingKeysWith: +) : nil)
+            held: isDraining ? Dictionary(limits.map { ($0.name, $0.held) }, uniquingKeysWith: +) : nil, process: process)
     }
 
     /// Runs until the process exits.
@@ -108,15 +109,21 @@ package final class ReplicaVisits: Sendable {
             let agrees = await replicas.records.summary.digest == status.digest
             let isNew = replicas.members.withLock { members in
                 defer { members.onStatus(status, of: node, agrees: agrees) }
-                return members.byNode[node]?.isMet != true
+                return !wasPresent || members.byNode[node]?.status == nil
             }
-            if isNew {
-                log.info("a replica is present: node=\(node)")
-                for meet in replicas.registry.current.meetings { await meet(node) }
-            }
+            if isNew { log.info("a replica is present: node=\(node)") }
+            if let process = status.process { await meet(node, process: process, for: replicas) }
             if !agrees { _ = await replicas.sync.pull(from: replicas.peer(node)) }
         case .failure(let failure): onFailure(failure, of: node, wasPresent: wasPresent, replicas)
         }
+    }
+
+    private func meet(_ node: NodeID, process: UInt64, for replicas: Replicas) async {
+        guard replicas.members.withLock({ $0.byNode[node]?.met }) != process else { return }
+        for catchUp in replicas.registry.current.meetings {
+            guard await catchUp(node) else { return }
+        }
+        replicas.members.withLock { $0.onMet(node, process: process) }
     }
 
     private func onFailure(_ failure: ReplicaLink.Failure, of node: NodeID, wasPresent: Bool, _ replicas: Replicas) {

@@ -51,7 +51,9 @@ package struct QuotasCapability: Capability {
         registry.answer(Self.counts) { question, node in counts.answer(question, from: node) }
         registry.answer(Self.allCounts) { _, _ in counts.allCounts }
         registry.meetings.append { node in
-            if let answer = await api.replicas?.ask(node, Self.allCounts, true) { counts.catchUp(with: answer, of: node) }
+            guard let answer = await api.replicas?.ask(node, Self.allCounts, true) else { return false }
+            counts.catchUp(with: answer, of: node)
+            return true
         }
         counts.connect(
             ReplicaQuotas.Link {
