@@ -9,7 +9,8 @@ import Testing
 
     /// Replicas whose messages take a random number of turns.
     private func replicas(_ count: Int, limit: Int) -> [QuotaRules] {
-        let rule = QuotaRule(name: "all", tokensPerMonth: limit)
+        var rule = QuotaRule(name: "all")
+        rule.tokensPerMonth = limit
         let all = (0..<count).map { number in
             (
                 node: NodeID(site: "a", node: "n\(number)"),
