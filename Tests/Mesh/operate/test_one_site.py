@@ -96,11 +96,14 @@ class EarlyVisitor(Visitor):
 
 def test_the_first_answers_after_a_start_are_complete(tmp_path):
     """The replica has its own large state, and has missed as much of the other's."""
+
     def fill(node, first_name):
         visitor.nodes = [node]
         chance = random.Random(1)
         for number in range(first_name, first_name + 200):
-            node.client.post("/mesh/users", json={"name": f"p{number}", "key": True}, headers=OPERATOR).raise_for_status()
+            node.client.post(
+                "/mesh/users", json={"name": f"p{number}", "key": True}, headers=OPERATOR
+            ).raise_for_status()
         for step in [Visitor.upload, Visitor.run_table, Visitor.run_messages, Visitor.respond, Visitor.chat] * 20:
             step(visitor, chance)
 

@@ -303,8 +303,9 @@ def remaining(node):
 
 def test_a_burst_at_all_replicas_gets_exactly_the_budget(tmp_path, server):
     tokens = sum(USAGE.values())
+    quota = {"name": "budget", "tokensPerMonth": 20 * tokens}
     with (
-        Replicas(tmp_path, 3, models=[entry(server)], quotas=[{"name": "budget", "tokensPerMonth": 20 * tokens}]) as site,
+        Replicas(tmp_path, 3, models=[entry(server)], quotas=[quota]) as site,
         concurrent.futures.ThreadPoolExecutor(60) as users,
     ):
         # It reserves more than it uses, but less than two requests use.

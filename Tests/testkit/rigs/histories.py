@@ -60,7 +60,9 @@ class Visitor:
         client = (at or self.balancer.choice(self.nodes)).client
         return client.request(method, re.sub(r"{\w+}", name, path), headers=headers, **options)
 
-    def call_at_once(self, chance: random.Random, route: str, token: str = TOKENS["operator"], name: str = "", **options):
+    def call_at_once(
+        self, chance: random.Random, route: str, token: str = TOKENS["operator"], name: str = "", **options
+    ):
         """The same call, up to three times, each at another replica. The successful answers come first."""
         places = self.balancer.sample(self.nodes * (3 // len(self.nodes)), chance.randint(1, 3))
         with concurrent.futures.ThreadPoolExecutor() as clients:
@@ -137,10 +139,14 @@ class Visitor:
         return self.use(chance, "key", "DELETE /v1/keys/{id}")
 
     def extend_key(self, chance):
-        return outcome(self.call("POST /mesh/keys/{id}/extend", name=self.pick(chance, "key")[0], json={}), lambda _: None)
+        return outcome(
+            self.call("POST /mesh/keys/{id}/extend", name=self.pick(chance, "key")[0], json={}), lambda _: None
+        )
 
     def block(self, chance):
-        answer = self.call("POST /mesh/blocks", json={"kind": "user", "subject": chance.choice(NAMES), "reason": "test"})
+        answer = self.call(
+            "POST /mesh/blocks", json={"kind": "user", "subject": chance.choice(NAMES), "reason": "test"}
+        )
         self.keep("block", answer, TOKENS["operator"])
         return outcome(answer, lambda body: body["subject"])
 
@@ -222,7 +228,12 @@ class Visitor:
         """As the static user, who has no quota. A batch would wait for one until the next month."""
         token = TOKENS["user"]
         table = {"model": "m", "prompt": "{text}"}
-        body = {"input_file_id": self.pick(chance, "file")[0], "endpoint": CHAT, "completion_window": "24h", "table": table}
+        body = {
+            "input_file_id": self.pick(chance, "file")[0],
+            "endpoint": CHAT,
+            "completion_window": "24h",
+            "table": table,
+        }
         return self.finish("batch", "GET /v1/batches/{id}", self.call("POST /v1/batches", token, json=body), token)
 
     def retry_table(self, chance):
@@ -297,19 +308,51 @@ class Visitor:
 
 #: Each step, and how often it is taken.
 STEPS = {
-    Visitor.add_person: 4, Visitor.make_link: 3, Visitor.use_link: 5, Visitor.open_session: 1, Visitor.log_out: 1,
-    Visitor.remove_person: 1, Visitor.purge: 1, Visitor.make_keys: 4, Visitor.revoke_key: 2, Visitor.extend_key: 1,
-    Visitor.block: 1, Visitor.unblock: 3, Visitor.list_people: 2, Visitor.introduce: 2, Visitor.chat: 14,
-    Visitor.respond: 3, Visitor.use_response: 2, Visitor.delete_response: 1, Visitor.upload: 3, Visitor.use_file: 2,
-    Visitor.delete_file: 1, Visitor.run_table: 2, Visitor.retry_table: 1, Visitor.use_table: 1, Visitor.delete_table: 1,
-    Visitor.run_messages: 1, Visitor.use_messages: 1, Visitor.delete_messages: 1, Visitor.list_stored: 2,
-    Visitor.restart: 1, Visitor.report: 3, Visitor.look_at_own_use: 3, Visitor.ask_why: 3,
+    Visitor.add_person: 4,
+    Visitor.make_link: 3,
+    Visitor.use_link: 5,
+    Visitor.open_session: 1,
+    Visitor.log_out: 1,
+    Visitor.remove_person: 1,
+    Visitor.purge: 1,
+    Visitor.make_keys: 4,
+    Visitor.revoke_key: 2,
+    Visitor.extend_key: 1,
+    Visitor.block: 1,
+    Visitor.unblock: 3,
+    Visitor.list_people: 2,
+    Visitor.introduce: 2,
+    Visitor.chat: 14,
+    Visitor.respond: 3,
+    Visitor.use_response: 2,
+    Visitor.delete_response: 1,
+    Visitor.upload: 3,
+    Visitor.use_file: 2,
+    Visitor.delete_file: 1,
+    Visitor.run_table: 2,
+    Visitor.retry_table: 1,
+    Visitor.use_table: 1,
+    Visitor.delete_table: 1,
+    Visitor.run_messages: 1,
+    Visitor.use_messages: 1,
+    Visitor.delete_messages: 1,
+    Visitor.list_stored: 2,
+    Visitor.restart: 1,
+    Visitor.report: 3,
+    Visitor.look_at_own_use: 3,
+    Visitor.ask_why: 3,
 }
 #: The steps that change nothing, and whose answers may lag behind the last request.
 LAGGING = {Visitor.report, Visitor.look_at_own_use, Visitor.ask_why}
 READING = [
-    *sorted(LAGGING, key=lambda step: step.__name__), Visitor.list_people, Visitor.introduce, Visitor.use_response,
-    Visitor.use_file, Visitor.use_table, Visitor.use_messages, Visitor.list_stored,
+    *sorted(LAGGING, key=lambda step: step.__name__),
+    Visitor.list_people,
+    Visitor.introduce,
+    Visitor.use_response,
+    Visitor.use_file,
+    Visitor.use_table,
+    Visitor.use_messages,
+    Visitor.list_stored,
 ]
 
 
