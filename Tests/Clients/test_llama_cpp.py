@@ -61,7 +61,7 @@ def test_only_what_was_asked_for_is_loaded(mesh: Mesh, port: int):
 
 def test_an_image_is_refused_by_name(claude: anthropic.Anthropic):
     image = {"type": "image", "source": {"type": "base64", "media_type": "image/png", "data": "iVBORw0KGgo="}}
-    with pytest.raises(anthropic.BadRequestError, match="does not accept images"):
+    with pytest.raises(anthropic.BadRequestError, match="does not support image input"):
         claude.messages.create(model="used", max_tokens=4, messages=[{"role": "user", "content": [image]}])
 
 

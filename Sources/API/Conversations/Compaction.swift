@@ -9,19 +9,34 @@ extension NodeAPI {
     @inline(never)
     func compact(_ call: Call) async throws(APIError) {
         try await inferModified(call, .responses) { (draft, body) throws(APIError) in
-            let name = "\(call.requestID.suffix(32))_"
-            let compaction = try await self.replaceConversation(call, &draft, body) { (request) throws(APIError) in
-                let items = InputItems.of(request["input"], name: name)
-                guard !items.isEmpty else { throw .missingInput }
-                return (Compaction.summaryRequest(request, items), Compaction(of: items, at: wallSeconds()))
-            }
-            draft.rewriters.append(compaction)
+            try await self.askForSummary(call, &draft, body, isTriggered: false)
         }
+    }
+
+    /// Replaces a request by one for a summary of its conversation.
+    ///
+    /// - Parameter isTriggered: whether it is an ordinary request with the item `compaction_trigger`, as Codex sends it.
+    func askForSummary(_ call: Call, _ draft: inout InferenceDraft, _ body: UnsafeRawBufferPointer, isTriggered: Bool)
+        async throws(APIError)
+    {
+        let name = "\(call.requestID.suffix(32))_"
+        let rewriter = try await replaceConversation(call, &draft, body) {
+            (request) throws(APIError) -> (WireValue, any ResponseRewriter) in
+            let items = InputItems.of(request["input"], name: name).filter { $0["type"]?.text != Compaction.trigger }
+            guard !items.isEmpty else { throw .missingInput }
+            let summaryRequest = Compaction.summaryRequest(request, items)
+            guard isTriggered else { return (summaryRequest, Compaction(of: items, at: wallSeconds())) }
+            return (summaryRequest.with("stream", .bool(request["stream"]?.truth == true)), TriggeredCompaction())
+        }
+        draft.rewriters.append(rewriter)
     }
 }
 
 /// Converts a response that holds a summary into a compaction (platform.openai.com/docs/api-reference/responses/compact).
 final class Compaction: ResponseRewriter {
+    /// The type of the item that asks for a compaction.
+    static let trigger = "compaction_trigger"
+
     /// The conversation's items as JSON, and whether each stays beside the summary.
     private let items: [(json: String, isKept: Bool)]
     let heldBytes: Int
@@ -69,25 +84,26 @@ final class Compaction: ResponseRewriter {
         guard status == 200, let response = try? WireJSON.parse(body, limits: ParseLimits(bytes: body.count)),
             response["object"]?.text == "response"
         else { return body }
-        let parts = (response["output"]?.items ?? []).filter { $0["type"]?.text == "message" }.flatMap {
-            $0["content"]?.items ?? []
-        }
-        let summary = parts.compactMap { $0["text"]?.text }.joined()
         let id = (response["id"]?.text ?? "").replacing("resp_", with: "")
+        let summary = Self.item(for: response)
         // Without a summary, return the conversation unchanged.
-        let output =
-            summary.isEmpty
-            ? items.map { WireValue.literal($0.json) }
-            : items.filter(\.isKept).map { WireValue.literal($0.json) } + [
-                .members([
-                    "id": .string("cmp_\(id)"), "type": .string("compaction"),
-                    "encrypted_content": .string(Self.pack(summary)),
-                ])
-            ]
+        let kept = items.filter { $0.isKept || summary == nil }.map { WireValue.literal($0.json) }
+        let output = kept + [summary].compactMap(\.self)
         return WireValue.members([
             "id": .string("resp_\(id)"), "object": .string("response.compaction"), "created_at": .integer(Int64(createdAt)),
             "output": .list(output), "usage": response["usage"] ?? .null,
         ]).json
+    }
+
+    /// The `compaction` item with a response's text; nil if it has none.
+    static func item(for response: WireValue) -> WireValue? {
+        let messages = (response["output"]?.items ?? []).filter { $0["type"]?.text == "message" }
+        let summary = messages.flatMap { $0["content"]?.items ?? [] }.compactMap { $0["text"]?.text }.joined()
+        guard !summary.isEmpty else { return nil }
+        let id = (response["id"]?.text ?? "").replacing("resp_", with: "")
+        return .members([
+            "id": .string("cmp_\(id)"), "type": .string("compaction"), "encrypted_content": .string(pack(summary)),
+        ])
     }
 
     // MARK: The summary in later requests

@@ -22,9 +22,16 @@ extension NodeAPI {
     func prepareResponse(_ call: Call, _ draft: inout InferenceDraft, _ received: UnsafeRawBufferPointer)
         async throws(APIError) -> OutlinedBody?
     {
-        let source = draft.body
-        let bytes = source?.bytes ?? received
-        guard let body = try await scan(bytes, call, allowsBackground: call.lineAttempt == nil) else { return nil }
+        var source = draft.body
+        var bytes = source?.bytes ?? received
+        guard var body = try await scan(bytes, call, allowsBackground: call.lineAttempt == nil) else { return nil }
+        if body.hasTrigger {
+            try await askForSummary(call, &draft, bytes, isTriggered: true)
+            source = draft.body
+            bytes = source?.bytes ?? received
+            guard let summaryRequest = try await scan(bytes, call) else { return nil }
+            body = summaryRequest
+        }
         let input = try await prepare(body, size: bytes.count, call, &draft)
         return draft.body === source ? body.outlined : input?.outlined
     }

@@ -15,6 +15,8 @@ struct ResponsesBody {
     private(set) var references: [(id: String, range: Range<Int>)] = []
     /// Edits that turn this mesh's compactions into messages.
     private var summaries: [BodySplice] = []
+    /// Whether an item asks for a compaction instead of an answer.
+    private(set) var hasTrigger = false
 
     var store: Bool? { members.truth("store") }
     var isBackground: Bool { members.truth("background") == true }
@@ -48,6 +50,7 @@ struct ResponsesBody {
                 if let message = item["encrypted_content"]?.value.text.flatMap(Compaction.message) {
                     summaries.append(BodySplice(item.range, message))
                 }
+            case Compaction.trigger: hasTrigger = true
             default: break
             }
         }

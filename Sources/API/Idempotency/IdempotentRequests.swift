@@ -1,3 +1,4 @@
+import APITypes
 import Base
 import CLinux
 import Configuration
@@ -218,7 +219,8 @@ extension IdempotentRequests {
         let response = run.response
         let cancellation = RequestCancellation(loop: context.loop)
         let sink = SharedSink(self, run, cancellation)
-        let graceNanoseconds = UInt64(settings.patienceSeconds) * 1_000_000_000
+        let maxPatience = run.name.key.hasPrefix(ConnectKey.prefix) ? ConnectKey.patienceSeconds : .max
+        let graceNanoseconds = UInt64(min(settings.patienceSeconds, maxPatience)) * 1_000_000_000
         let ticker = Ticker(loop: context.loop, every: Self.pollNanoseconds) {
             guard response.isAbandoned(for: graceNanoseconds, now: context.loop.now) else { return true }
             cancellation.receiverLeft()

@@ -52,6 +52,8 @@ extension CodexCatalog {
         writer.field("support_verbosity", false)
         writer.field("shell_type", "shell_command")
         writer.field("apply_patch_tool_type", "freeform")
+        // Otherwise each request has all tools of all MCP servers.
+        writer.field("supports_search_tool", true)
         writer.field("experimental_supported_tools", [String]())
         writer.object("truncation_policy") {
             $0.field("mode", "bytes")

@@ -127,7 +127,7 @@ extension NodeAPI {
         if let name = prepared.vectorName { return try await dispatch(prepared, asVectorsOf: name, call) }
         let request = prepared.request
         // Take quotas last: they must be settled once taken, and the body may move while another node is queried.
-        if hasQuotas(call) { try await claimQuotas(for: prepared, call) }
+        if request.onlyCountsTokens || hasQuotas(call) { try await claimQuotas(for: prepared, call) }
         call.isRouted = true
         if request.isStream { keepAlive(request, call) }
         let failure = await router.run(request, at: prepared.routes) { call.fields($0, origin: $1) }
@@ -227,7 +227,7 @@ extension NodeAPI {
             guard parsed.facts.hasToolImagesOnly else {
                 throw APIError(
                     400, code: "unsupported_by_model", parameter: route == .responses ? "input" : "messages",
-                    "\(routes.id) does not accept images at any site: send text, or choose a model that has the capability images"
+                    ImageRefusal.message(of: routes.id, in: route.dialect)
                 )
             }
             needs.capabilities.remove(.images)

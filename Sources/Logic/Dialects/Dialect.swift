@@ -70,6 +70,10 @@ public enum Dialect: Sendable {
                 parameter: root?["error"]?["param"]?.text ?? parsed.parameter?.text, message: parsed.message.text)
             return Array(text.utf8)
         }
+        if self == .anthropic, status == 400, let message = ImageRefusal.anthropicMessage(ofLimit: parsed.message.text) {
+            return Array(
+                error(status: status, type: "", code: "unsupported_by_model", parameter: nil, message: message).utf8)
+        }
         switch self {
         // SGLang, TGI and FastAPI have their own formats, for which OpenAI's SDKs show only the status.
         case .openAI, .responses:

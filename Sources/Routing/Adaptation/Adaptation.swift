@@ -270,8 +270,7 @@ extension InferenceRequest {
         if kind == .images { model.refused.learn(kind) }
         guard let adaptation = attempt.adaptation, alternatives.contains(kind) else {
             throw RoutingFailure(
-                .unsupported, status: 400,
-                "the model \(model.id) does not accept images: send text, or choose a model that has the capability images")
+                .unsupported, status: 400, ImageRefusal.message(of: model.id, in: route.dialect))
         }
         adaptation.tried.insert(kind)
         adaptation.trial.insert(kind)

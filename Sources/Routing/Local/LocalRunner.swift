@@ -121,9 +121,7 @@ public final class LocalRunner: Sendable {
         if request.admission != nil {
             return await callBackend(model, Slot(of: model.gate, request.admission), request, queues: false, fields: fields)
         }
-        await request.sink.respond(
-            status: 200, contentType: "application/json", body: #"{"input_tokens":\#(request.needs.promptTokens)}"#,
-            fields: fields)
+        await request.respondWithEstimate(fields: fields)
         return request.isAbandoned ? .clientGone : .answered
     }
 

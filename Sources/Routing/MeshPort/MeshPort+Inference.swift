@@ -104,7 +104,7 @@ extension MeshPort {
                 return nil
             }
             do throws(QuotaRefusal) {
-                if state.quotas?.isEmpty == false {
+                if state.quotas?.isEmpty == false || route.countsOnly {
                     try await claimQuotas(for: request, from: peer, mayWait: fields.mayQueue)
                 }
                 return request

@@ -54,6 +54,8 @@ public struct QuotaRequest: Sendable {
     public var parent: String?
     /// The user's site, if the request came through the mesh port.
     public var peer: String?
+    /// Whether it asks for the number of a text's tokens, which is free.
+    var onlyCountsTokens = false
 
     public init(
         user: RequestUser?, key: String? = nil, keyTokensPerDay: Int? = nil, project: String? = nil, model: String,
@@ -83,6 +85,7 @@ extension QuotaRequest {
 extension QuotaRequest: Hashable {
     public static func == (a: QuotaRequest, b: QuotaRequest) -> Bool {
         a.model == b.model && a.parent == b.parent && a.key == b.key && a.project == b.project && a.peer == b.peer
+            && a.onlyCountsTokens == b.onlyCountsTokens
             && (a.user === b.user || a.user?.identity == b.user?.identity && a.user?.endUser == b.user?.endUser)
     }
 

@@ -18,6 +18,8 @@ public final class QuotaRules: Sendable {
     /// How long other nodes may take to report their remaining quota.
     public static let peerTimeoutNanoseconds: UInt64 = 2_000_000_000
 
+    /// Claude Code counts 25 times for one `/context`, and a script may count each of its texts.
+    private static let countsPerMinute = 10_000
     /// Maximum number of distinct requests whose meters are cached.
     private static let maxEntries = 16_384
 
@@ -72,7 +74,6 @@ public final class QuotaRules: Sendable {
         _ request: QuotaRequest, _ tokens: TokenEstimate, at stage: QuotaStage = .both, leavesHeadroom: Bool = false,
         now: UInt64, deadline: UInt64
     ) async throws(QuotaRefusal) -> QuotaReservation? {
-        if isEmpty, request.keyTokensPerDay == nil { return nil }
         let meters = meters(of: request)
         if meters.isEmpty { return nil }
         let demand = Demand(tokens: tokens, stage: stage, leavesHeadroom: leavesHeadroom)
@@ -182,6 +183,7 @@ public final class QuotaRules: Sendable {
     }
 
     private func meters(of request: QuotaRequest) -> [QuotaMeter] {
+        if isEmpty, request.keyTokensPerDay == nil, !request.onlyCountsTokens { return [] }
         let (found, rules, generation) = ruleTable.withLock { ruleTable -> ([QuotaMeter]?, [QuotaRule], Int) in
             if let found = Self.find(request, in: &ruleTable.meters) { return (found, [], 0) }
             return (nil, ruleTable.rules, ruleTable.generation)
@@ -190,6 +192,7 @@ public final class QuotaRules: Sendable {
         var created = rules.flatMap { rule in rule.subject(of: request, at: site).map { meters(of: rule, $0, request) } ?? []
         }
         if let key = request.key, let limit = request.keyTokensPerDay { created.append(meter(ofKey: key, limit)) }
+        if request.onlyCountsTokens { created = [meterOfCounts(for: request)] }
         ruleTable.withLock {
             // Do not cache meters of rules that were replaced in the meantime.
             guard $0.generation == generation else { return }
@@ -242,6 +245,15 @@ public final class QuotaRules: Sendable {
         return QuotaMeter(
             rule: "", subject: "this key", limit: limit,
             count: .counted(ledger.counter(of: key, limit: limit, isShared: false), .tokens, .day), replicas: replicas)
+    }
+
+    /// Counting tokens has this limit instead of any other, at each node. No rule has a space in its name.
+    private func meterOfCounts(for request: QuotaRequest) -> QuotaMeter {
+        let subject = "user:\(request.userName)\(request.peer.map { " of \($0)" } ?? "")"
+        let key = QuotaKey(rule: "for counting tokens", subject: subject, unit: .requests, window: .minute)
+        let counter = ledger.counter(of: key, limit: Self.countsPerMinute, isShared: false)
+        return QuotaMeter(
+            rule: key.rule, subject: "each user", limit: Self.countsPerMinute, count: .counted(counter, .requests, .minute))
     }
 
     /// Tokens that a key with a limit of its own has used since midnight.

@@ -88,7 +88,7 @@ public final class RequestRecorder: Sendable {
 
     /// The token counts that the server reported. Missing ones are estimated.
     private func tokens(of request: InferenceRequest, from server: NodeID, isComplete: Bool) -> TokenCount {
-        if request.route == .tasks { return TokenCount(isEstimated: false) }
+        if request.route == .tasks || request.route.countsOnly { return TokenCount(isEstimated: false) }
         let tap = request.inFlight.tap
         var reported = tap.reportedUsage
         if server != state.me, server.siteName != state.me.siteName {

@@ -127,7 +127,8 @@ public final class InferenceRequest {
     var requestID: String { id.description }
     var route: InferenceRoute { form.route }
     /// Whether the request occupies one of its model's slots.
-    var needsSlot: Bool { !form.route.countsOnly }
+    var needsSlot: Bool { !onlyCountsTokens }
+    package var onlyCountsTokens: Bool { form.route.countsOnly }
     var worker: WorkerContext { inFlight.worker }
     var loop: Loop { inFlight.worker.loop }
     var sink: any ResponseSink { inFlight.sink }

@@ -1,3 +1,4 @@
+import APITypes
 import Base
 import CLinux
 import Gossip
@@ -28,6 +29,11 @@ extension Router {
         _ request: InferenceRequest, _ model: String, _ firstFailure: RoutingFailure, _ progress: inout RequestProgress,
         _ fields: (any ResponseSink, ResponseOrigin?) -> Void
     ) async -> RoutingFailure? {
+        // A count is not worth a job.
+        if request.route == .countTokens {
+            await request.respondWithEstimate { fields($0, nil) }
+            return nil
+        }
         var failure = firstFailure
         var round = 0
         while round < Self.maxRounds {

@@ -14,11 +14,12 @@ extension MeshState {
     package func quotaClaim(for request: InferenceRequest, from peer: NodeID?, parent: String?, keyTokensPerDay: Int? = nil)
         -> QuotaClaim?
     {
-        guard let quotas, !quotas.isEmpty || keyTokensPerDay != nil, peer?.siteName != me.site else { return nil }
-        let counted = QuotaRequest(
+        guard let quotas, peer?.siteName != me.site else { return nil }
+        var counted = QuotaRequest(
             user: peer == nil ? request.needs.user : request.inFlight.user, key: request.key,
             keyTokensPerDay: keyTokensPerDay,
             project: request.project, model: request.needs.model, parent: parent, peer: peer?.siteName)
+        counted.onlyCountsTokens = request.route.countsOnly
         guard quotas.applies(to: counted) else { return nil }
         let isBulk = peer == nil ? request.backlog != nil : request.priority == .batch
         let answerTokens = request.route == .tasks ? 0 : request.needs.answerTokens

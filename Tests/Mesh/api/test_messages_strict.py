@@ -106,8 +106,10 @@ def test_images(claude: anthropic.Anthropic, server: StrictServer):
     for model in ("coder", "blind", "blind"):
         answer = claude.messages.create(model=model, max_tokens=9, messages=ask)
         assert "cannot see images" in answer.content[0].text
-        with pytest.raises(anthropic.BadRequestError, match="does not accept images"):
+        with pytest.raises(anthropic.BadRequestError) as refused:
             claude.messages.create(model=model, max_tokens=9, messages=[{"role": "user", "content": [IMAGE]}])
+        # With any other words, Claude Code sends the image again at each later turn.
+        assert refused.value.body["error"]["message"] == f"{model} does not support image input."
     claude.messages.create(model="eyes", max_tokens=9, messages=ask)
     assert server.bodies[-1]["messages"][-1]["content"][0]["type"] == "image_url"
 

@@ -250,7 +250,7 @@ private let hello = messages(#"{"role":"user","content":"Hi"}"#)
         let failure = #expect(throws: TranslationError.self) {
             try chat(messages(#"{"role":"user","content":[\#(image)]}"#), blind)
         }
-        #expect(failure?.message.contains("does not accept images") == true)
+        #expect(failure?.message.hasSuffix(" does not support image input.") == true)
     }
 
     @Test(

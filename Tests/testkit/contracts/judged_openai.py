@@ -195,7 +195,8 @@ ITEMS = Kinds({
         "id": ITEM["id"], "current_time": Translated("2026-02-01T00:00:00Z")}),
     "compaction": Object({"encrypted_content": "opaque"}, {
         **ITEM, "encrypted_content": Supported("meshnode-summary:SGku")}),
-    **dict.fromkeys(["compaction_trigger", "computer_call", "computer_call_output"], Refused({})),
+    "compaction_trigger": Supported({}),
+    **dict.fromkeys(["computer_call", "computer_call_output"], Refused({})),
     **dict.fromkeys([
         "video_metadata_call", "video_metadata_call_output", "video_read_call", "video_read_call_output"],
         Refused({"execution": "client"})),

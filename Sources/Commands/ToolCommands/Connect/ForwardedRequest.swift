@@ -87,7 +87,7 @@ final class ForwardedRequest {
         let isMedia = exchange.path.hasPrefix("/v1/audio/") || exchange.path.hasPrefix("/v1/images/")
         isRepeatable = model != nil || isMedia || exchange.request.head.method != .post
         let needsKey = model != nil && !fields.isStream && exchange.request.head.first(.idempotencyKey) == nil
-        idempotencyKey = needsKey ? Random.token() : nil
+        idempotencyKey = needsKey ? ConnectKey.prefix + Random.token() : nil
         let resumes = exchange.text(.meshResume) != nil && exchange.path.hasSuffix("/chat/completions")
         relay = relayType.init(dialect, resumable: resumes ? fields.bytes : nil)
     }

@@ -27,7 +27,7 @@ struct ChatBody {
     init(_ root: WireValue, _ server: ServerTraits) throws(TranslationError) {
         self.server = server
         guard let messages = root["messages"]?.items else { throw .untranslatable("messages", "expected a list") }
-        var turns = ChatTurns(acceptsImages: server.acceptsImages)
+        var turns = ChatTurns(for: root["model"]?.text ?? "", acceptsImages: server.acceptsImages)
         if let system = root["system"], !system.isNull { try turns.addSystem(system, "system") }
         let lastUserIndex = messages.lastIndex { $0["role"]?.text == "user" } ?? 0
         for (index, message) in messages.enumerated() {

@@ -8,6 +8,7 @@ public let billingNotePrefix: StaticString = "x-anthropic-billing-header"
 /// There, tool results are separate messages that directly follow the calls. They can contain only text, so their images move to the next user
 /// message.
 struct ChatTurns {
+    let model: String
     let acceptsImages: Bool
     private(set) var list: [WireValue] = []
     /// Whether the last message is from the assistant and has no tool call.
@@ -20,7 +21,10 @@ struct ChatTurns {
     /// The ids of tool calls that have a result with the status `running`, and so may get more results.
     private var runningCalls: Set<String> = []
 
-    init(acceptsImages: Bool) { self.acceptsImages = acceptsImages }
+    init(for model: String, acceptsImages: Bool) {
+        self.model = model
+        self.acceptsImages = acceptsImages
+    }
 
     /// - Parameter isCleared: Whether the model no longer sees the text. Changes of tools stay in effect.
     mutating func addSystem(_ content: WireValue, _ path: @autoclosure () -> String, isCleared: Bool = false)
@@ -124,8 +128,7 @@ struct ChatTurns {
             resultImages += result.images
         }
         guard acceptsImages || messageContent.images.isEmpty else {
-            throw .untranslatable(
-                path(), "this model does not accept images: send text, or choose a model that has the capability images")
+            throw TranslationError(message: ImageRefusal.message(of: model, in: .anthropic))
         }
         messageContent.add(images: resultImages)
         if !hasResults || !messageContent.isEmpty {

@@ -56,7 +56,8 @@ final class MessageRewriter: ResponseRewriter {
         }
         let lastArguments = calls.last?["function"]?["arguments"]?.text
         let isCut = head.isAtLimit(usage) && lastArguments.map(ArgumentsProgress.isComplete) == false
-        let stop = isCut ? .atLimit : MessageStop(choice, callsTools: !calls.isEmpty, stopSequences: head.stopSequences)
+        var stop = isCut ? .atLimit : MessageStop(choice, callsTools: !calls.isEmpty, stopSequences: head.stopSequences)
+        if message.isRefusal { stop = .refusal }
         return head.message(content, stop: stop, usage: usage, of: chat).json
     }
 
@@ -81,6 +82,8 @@ extension WireValue {
     var contentText: String? {
         nonEmptyText("content") ?? nonEmptyText("refusal")
     }
+
+    var isRefusal: Bool { nonEmptyText("refusal") != nil }
 
     private func nonEmptyText(_ name: String) -> String? { self[name]?.text.flatMap { $0.isEmpty ? nil : $0 } }
 }
@@ -136,6 +139,8 @@ struct MessageStop: Equatable {
     var sequence: String?
 
     static let atLimit = MessageStop(.members(["finish_reason": .string("length")]), callsTools: false, stopSequences: [])
+    static let refusal = MessageStop(
+        .members(["finish_reason": .string("content_filter")]), callsTools: false, stopSequences: [])
 
     /// Whether the server aborted the response, which must then not look complete.
     static func isAborted(_ choice: WireValue) -> Bool { ["abort", "error"].contains(choice["finish_reason"]?.text) }

@@ -36,6 +36,7 @@ struct MessageStream {
     private var hasEnded = false
     /// Whether an error was written, which nothing may follow.
     private var hasFailed = false
+    private var isRefusal = false
     /// All blocks so far.
     private var blocks: [Block] = []
     /// The index of the block that is open at the client. Later ones wait for it to end.
@@ -115,6 +116,7 @@ struct MessageStream {
     private mutating func take(delta: WireValue) {
         if let reasoning = delta.reasoning { add(reasoning, to: .thinking) }
         if let text = delta.contentText { add(content: text) }
+        if delta.isRefusal { isRefusal = true }
         for call in delta["tool_calls"]?.items ?? [] where !hasEnded { take(call: call) }
     }
 
@@ -250,9 +252,10 @@ struct MessageStream {
         if blocks.isEmpty, !head.hidesOutput { begin(.text) }
         while open < blocks.count { endOpenBlock() }
         let isCut = blocks.last?.isComplete == false && usage.map(head.isAtLimit) == true
-        let stop =
+        var stop =
             head.hidesOutput || isCut
             ? .atLimit : MessageStop(last, callsTools: calls > 0, stopSequences: head.stopSequences)
+        if isRefusal { stop = .refusal }
         if head.hidesOutput { usage?.output = 0 }
         write(
             "message_delta",

@@ -71,8 +71,7 @@ struct ResponsesInput {
             let lost = "[Earlier messages were compacted by another service. Their summary cannot be read here.]"
             add(ChatMessage(role: "system", content: .string(lost)))
         case "compaction_trigger":
-            throw ResponsesTranslation.refusal(
-                path(), "a conversation is not compacted by an item here: ask the model for a summary instead")
+            throw ResponsesTranslation.refusal(path(), "the node that you called does not compact by an item: upgrade it")
         // Skip items of tools that ran at OpenAI: the assistant's text already has their outcome.
         default: break
         }
