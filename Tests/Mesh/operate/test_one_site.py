@@ -21,7 +21,7 @@ from testkit.rigs.replicas import Replicas, stop
 
 SETTINGS = {
     "keys": {"perUser": 4},
-    "quotas": [{"name": "budget", "each": "user", "users": ["ada", "bo", "cy"], "tokensPerMonth": 400}],
+    "quotas": [{"name": "budget", "each": "user", "users": ["ada", "bo", "cy"], "tokensPerMonth": 120}],
     "responses": {"store": True},
     "receipts": {"sampledShare": 1},
     "timeouts": {"drainSeconds": 1},
@@ -32,9 +32,10 @@ NOT_CALLED = [
     r"GET /(v1/(models.*|codex/models|projects|policy)|\.well-known/.*|openapi.json|page(/files/.*|/site|/setup)?)",
     r"GET /mesh/(policy|issuers|console.*|topology|catalog|load|route)",
     # They take the way of a chat completion.
-    r"POST /(v1/(completions|embeddings|messages|messages/count_tokens|rerank|score|audio/.*|images/.*|tasks))",
-    r"POST /(v1/responses/(input_tokens|compact)|tokenize|detokenize|classify|pooling|openai/.*)",
-    # These need a scheduler, Globus or an identity provider: test_replica_jobs.py, and the tests of logins and variants.
+    r"POST /(v1/(completions|embeddings|messages|messages/count_tokens|audio/.*|images/.*|tasks))",
+    r"POST /(v1/responses/(input_tokens|compact)|classify|pooling|openai/.*)",
+    r"POST /(v[12]/)?(rerank|score|tokenize|detokenize)",
+    # These need a scheduler, Globus or an identity provider, and have tests of their own.
     r"\w+ /(resource_server|federated|deployments|login).*",
     r"\w+ /mesh/(jobs.*|pin|stop|variant)",
     # They concern the node that is called.

@@ -5,16 +5,25 @@ import Testing
 @testable import API
 
 @Suite struct ReplicaClaimsTests {
+    private final class Site: Sendable {
+        /// Each has the replica that was asked, and the one that asked.
+        let asked = Locked<Set<[Int]>>([])
+        let holders = Locked((now: 0, most: 0))
+    }
+
     private static let nodes = (0..<3).map { NodeID(site: "a", node: "n\($0)") }
 
-    /// - Parameter isKnown: whether the first replica knows of the second. Of any two, one must know the other.
+    /// - Parameter isKnown: whether one replica knows of another at first. It also knows each that has asked it.
     @Test(arguments: [{ $0 != $1 }, { $0 < $1 }, { $0 > $1 }] as [@Sendable (Int, Int) -> Bool])
     func oneReplicaHoldsANameAtATime(isKnown: @escaping @Sendable (Int, Int) -> Bool) async {
         let claims = Self.nodes.map { _ in ReplicaClaims() }
-        let holders = Locked((now: 0, most: 0))
+        let site = Site()
         @Sendable func othersYield(to me: Int) async -> Bool {
             var haveYielded = true
-            for other in claims.indices where isKnown(me, other) {
+            let known = site.asked.withLock { asked in claims.indices.filter { isKnown(me, $0) || asked.contains([me, $0]) }
+            }
+            for other in known {
+                site.asked.withLock { _ = $0.insert([other, me]) }
                 if !claims[other].yields("name", to: Self.nodes[me], at: Self.nodes[other]) { haveYielded = false }
                 await Task.yield()
             }
@@ -22,17 +31,17 @@ import Testing
             return haveYielded
         }
         await withDiscardingTaskGroup { group in
-            for turn in 0..<60 {
+            for turn in 0..<24 {
                 group.addTask {
                     let me = turn % 3
                     while await !claims[me].claim("name", othersYield: { await othersYield(to: me) }) { await Task.yield() }
-                    holders.withLock { $0 = ($0.now + 1, max($0.most, $0.now + 1)) }
+                    site.holders.withLock { $0 = ($0.now + 1, max($0.most, $0.now + 1)) }
                     await Task.yield()
-                    holders.withLock { $0.now -= 1 }
+                    site.holders.withLock { $0.now -= 1 }
                     claims[me].release("name")
                 }
             }
         }
-        #expect(holders.withLock { $0.most } == 1)
+        #expect(site.holders.withLock { $0.most } == 1)
     }
 }

@@ -17,8 +17,8 @@ from testkit.rigs.replicas import stop
 NAMES = ["ada", "bo", "cy"]
 #: Fields that hold times, durations, secrets and the names of nodes.
 VARYING = re.compile(r".*(At|_at|Seconds|Milliseconds)|at|created|key|token|link|api|day|node|nodes|entry|server")
-#: The IDs of objects, keys, people and requests, and the names of nodes.
-RANDOM_TEXT = re.compile(r"\b(file-|batch_|msgbatch_|resp_|msg_|rs_)[\w-]+|(?<![0-9a-f])[0-9a-f]{12,}|gpu/n\d")
+#: The IDs of objects, keys, people and requests, the names of nodes, and waits.
+RANDOM_TEXT = re.compile(r"\b(file-|batch_|msgbatch_|resp_|msg_|rs_)[\w-]+|(?<![0-9a-f])[0-9a-f]{12,}|gpu/n\d|in \d+ s")
 
 
 def comparable(value: object) -> object:
@@ -128,7 +128,7 @@ class Visitor:
 
     def make_keys(self, chance):
         token = self.token(chance)
-        body = {"name": f"key-{chance.randrange(10**6)}", "tokensPerDay": chance.choice([None, 150])}
+        body = {"name": f"key-{chance.randrange(10**6)}", "tokensPerDay": chance.choice([None, 100])}
         answers = self.call_at_once(chance, "POST /v1/keys", token, json=body)
         for answer in answers:
             self.keep("key", answer, token)
@@ -164,11 +164,13 @@ class Visitor:
 
     def chat(self, chance):
         token = self.token(chance)
-        body = chat_body(chance.choice(["m", "m", "m", "other"]), chance.choice(["Hello.", "refuse"]), max_tokens=8)
+        body = chat_body(chance.choice(["m", "m", "m", "other"]), chance.choice(["Hello.", "refuse"]))
+        body["max_tokens"] = 8
         body["stream"] = chance.random() < 0.3
         headers = {"Idempotency-Key": chance.choice("abcdef")} if chance.random() < 0.5 else {}
-        # An error is not held for a retry, so whether two that come at once share it is chance.
-        if headers and (body["model"] != "m" or body["messages"][0]["content"] == "refuse"):
+        # Of several at once, chance decides which fit a quota, and which share an error.
+        may_fail = body["model"] != "m" or body["messages"][0]["content"] == "refuse"
+        if token != TOKENS["user"] or headers and may_fail:
             answers = [self.call(f"POST {CHAT}", token, json=body, headers=headers)]
         else:
             answers = self.call_at_once(chance, f"POST {CHAT}", token, json=body, headers=headers)
@@ -242,7 +244,8 @@ class Visitor:
         return self.finish("batch", "GET /v1/batches/{id}", answer, token)
 
     def use_table(self, chance):
-        routes = ["GET /v1/batches/{id}/table", "GET /v1/batches/{id}/summary", "POST /v1/batches/{id}/cancel"]
+        routes = [f"GET /v1/batches/{{id}}{part}" for part in ("", "/table", "/summary")]
+        routes.append("POST /v1/batches/{id}/cancel")
         return [self.use(chance, "batch", route, lambda body: body.get("request_counts")) for route in routes]
 
     def delete_table(self, chance):
@@ -255,7 +258,8 @@ class Visitor:
         return self.finish("messages", "GET /v1/messages/batches/{id}", answer, token)
 
     def use_messages(self, chance):
-        routes = ["GET /v1/messages/batches/{id}/results", "POST /v1/messages/batches/{id}/cancel"]
+        routes = [f"GET /v1/messages/batches/{{id}}{part}" for part in ("", "/results")]
+        routes.append("POST /v1/messages/batches/{id}/cancel")
         return [self.use(chance, "messages", route, lambda body: body.get("request_counts")) for route in routes]
 
     def delete_messages(self, chance):
@@ -272,9 +276,10 @@ class Visitor:
 
     def restart(self, chance):
         """One replica after the other, so that the site loses all that a single node holds only in memory."""
-        # Only replicas store these.
-        while self.sessions:
-            self.call("DELETE /page/session", self.sessions.pop())
+        # Only replicas store these, so nobody uses them again.
+        self.tokens = [token for token in self.tokens if token not in self.sessions]
+        for things in self.made.values():
+            things[:] = [(name, "ended" if token in self.sessions else token) for name, token in things]
         for node in self.nodes:
             stop(node)
             node.start()

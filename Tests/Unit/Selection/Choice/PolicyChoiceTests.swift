@@ -5,7 +5,7 @@ import Testing
 
 private func candidate(
     _ site: String, local: Bool = false, narrowed: [String]? = nil, admitted: [String]? = ["anl.gov"],
-    edit: (inout Variant) -> Void = { _ in }
+    isReplica: Bool = false, edit: (inout Variant) -> Void = { _ in }
 ) -> Candidate {
     var variant = Variant(id: "m", state: .running, backend: "openai", dataClasses: ["phi"], path: .onSite)
     edit(&variant)
@@ -13,7 +13,7 @@ private func candidate(
         node: NodeID(site: site, node: "n1"), isLocal: local, nodeState: .alive, isDraining: false, variant: variant,
         load: LiveLoad(),
         vouching: local ? nil : Vouching(site: "alpha", isOwn: site == "alpha", admitted: admitted, narrowed: narrowed),
-        api: "https://\(site):8101")
+        api: "https://\(site):8101", isReplica: isReplica)
 }
 
 private func needs(_ user: UserIdentity?, _ classes: [String] = []) -> RequestNeeds {
@@ -33,8 +33,9 @@ private func exclusion(_ candidate: Candidate, _ needs: RequestNeeds) -> Exclusi
 }
 
 @Suite struct PolicyChoiceTests {
-    @Test func aLocalModelServesEveryNodeOfItsSite() {
-        #expect(exclusion(candidate("alpha") { $0.policy = "local" }, needs(alice)) == nil)
+    @Test func aLocalModelServesOnlyTheReplicasOfItsNode() {
+        #expect(exclusion(candidate("alpha", isReplica: true) { $0.policy = "local" }, needs(alice)) == nil)
+        #expect(exclusion(candidate("alpha") { $0.policy = "local" }, needs(alice)) == .notReplica)
         #expect(exclusion(candidate("beta") { $0.policy = "local" }, needs(alice)) == .localOnly)
     }
 
