@@ -192,7 +192,8 @@ public final class QuotaRules: Sendable {
         var created = rules.flatMap { rule in rule.subject(of: request, at: site).map { meters(of: rule, $0, request) } ?? []
         }
         if let key = request.key, let limit = request.keyTokensPerDay { created.append(meter(ofKey: key, limit)) }
-        if request.onlyCountsTokens { created = [meterOfCounts(for: request)] }
+        // A limit of 0 keeps a user's text from the model, also for a count.
+        if request.onlyCountsTokens { created = created.filter { $0.limit == 0 } + [meterOfCounts(for: request)] }
         ruleTable.withLock {
             // Do not cache meters of rules that were replaced in the meantime.
             guard $0.generation == generation else { return }
@@ -247,7 +248,7 @@ public final class QuotaRules: Sendable {
             count: .counted(ledger.counter(of: key, limit: limit, isShared: false), .tokens, .day), replicas: replicas)
     }
 
-    /// Counting tokens has this limit instead of any other, at each node. No rule has a space in its name.
+    /// Counting tokens has this limit of its own, at each node. No rule has a space in its name.
     private func meterOfCounts(for request: QuotaRequest) -> QuotaMeter {
         let subject = "user:\(request.userName)\(request.peer.map { " of \($0)" } ?? "")"
         let key = QuotaKey(rule: "for counting tokens", subject: subject, unit: .requests, window: .minute)
