@@ -44,7 +44,10 @@ public final class LiveLoad: Sendable {
         sentSinceReport.store(0, ordering: .relaxed)
     }
 
-    package func update(_ report: WorkReport, now: UInt64) { work.withLock { $0 = (report, now, 0) } }
+    /// Applies a report on prompts by the same rule: gossip reaches the routing view later than a response does.
+    package func update(_ report: WorkReport, now: UInt64) {
+        work.withLock { if now >= $0.at { $0 = (report, now, 0) } }
+    }
 
     /// Records that this node has sent a prompt there.
     package func addPrompt(newTokens: Double) { work.withLock { $0.sentTokens += newTokens } }

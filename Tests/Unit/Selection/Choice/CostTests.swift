@@ -54,6 +54,13 @@ import Testing
         #expect(pick("", among: [home, near])?.index == 1)
     }
 
+    @Test func anOlderReportDoesNotDriveAConversationFromItsCache() {
+        far.load.cache.serve(index.prompt("abcdefgh"))
+        report(far, unread: 0)
+        report(far, unread: 100_000, at: 999.9)
+        #expect(pick("abcdefgh|i")?.reason == .affinity)
+    }
+
     @Test func aConversationStaysUnlessItsSiteIsFarBehind() {
         far.load.cache.serve(index.prompt("abcdefgh"))
         report(far, unread: 3000)
