@@ -60,7 +60,7 @@ public final class ReplicaQuotas: Sendable {
         var isReportDue = false
         var processes: [NodeID: UInt64] = [:]
 
-        /// Of two equal tickets, each counts as the earlier.
+        /// The amount of a limit that undecided requests want, up to and including `ticket`. Replicas with equal tickets count each other.
         func ahead(of ticket: UInt64, at key: QuotaKey) -> ReservedTokens {
             undecided.reduce(ReservedTokens()) { sum, other in
                 other.key <= ticket ? sum + other.value[key, default: ReservedTokens()] : sum
